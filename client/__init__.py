@@ -57,7 +57,7 @@ __all__ = [
     "key_slot",
 ]
 
-_HOMES: Final = {
+_MODULE_BY_NAME: Final = {
     "Address": "address",
     "AsyncCluster": "async_cluster",
     "AsyncDedicatedConnection": "connections.async_dedicated",
@@ -84,7 +84,7 @@ def __getattr__(name: str) -> Any:
     if name.startswith("__"):
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     if name in __all__:
-        value = getattr(importlib.import_module(f"{__name__}.{_HOMES.get(name, 'errors')}"), name)
+        value = getattr(importlib.import_module(f"{__name__}.{_MODULE_BY_NAME.get(name, 'errors')}"), name)
     else:
         try:
             value = importlib.import_module(f"{__name__}.{name}")

@@ -9,7 +9,7 @@ import anyio
 import attrs
 
 from pycluster.client.address import HOST_DEFAULT, PORT_DEFAULT, Address
-from pycluster.client.commands.arguments import one_by_one
+from pycluster.client.commands.arguments import split_command_name
 from pycluster.client.commands.async_iteration import AsyncIteration
 from pycluster.client.commands.methods import AsyncCommands
 from pycluster.client.commands.registered_script import Script
@@ -17,18 +17,18 @@ from pycluster.client.configuration import configure
 from pycluster.client.connections.async_dedicated import AsyncDedicatedConnection
 from pycluster.client.errors import ClusterError
 from pycluster.client.executors.async_observed import make_async_executor
-from pycluster.client.identity import Identity
+from pycluster.client.identity import PicklableClient
 from pycluster.client.options import Settings
 from pycluster.client.pipelines.async_pipeline import AsyncPipeline
 from pycluster.client.pipelines.async_transaction import AsyncTransaction
-from pycluster.client.pipelines.queue import merged
-from pycluster.client.pipelines.transaction_steps import REPEATED, Repetition
+from pycluster.client.pipelines.queue import merge_replies
+from pycluster.client.pipelines.transaction_steps import RETRYABLE_ERRORS, TransactionRetries
 from pycluster.client.protocol.command_table import Access
-from pycluster.client.protocol.request import Operation, Part, Request, Target, V
+from pycluster.client.protocol.request import Operation, OperationRunner, Part, Request, V
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.async_pubsub import AsyncPubSub
-from pycluster.client.routing.acknowledgement import asking, is_wait
-from pycluster.client.routing.circuit_breaker import CircuitBreaker, Hurry, begin_without
+from pycluster.client.routing.acknowledgement import is_wait, wait_part
+from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget, tolerate_startup_outage
 
 if TYPE_CHECKING:
     from pycluster.client.patterns.locks.async_plain_lock import AsyncPlainLock
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 
-class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generic[V]):
+class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, OperationRunner, Generic[V]):
     """A client for a cluster or a standalone server. It is safe to share between tasks.
 
     The client connects lazily: on the first command, on entering ``async with``, or on :meth:`connect`.
@@ -88,8 +88,8 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
         decode_responses: bool = False,
         **settings: Unpack[Settings],
     ) -> None:
-        given: dict[str, Any] = {"decode_responses": decode_responses, **settings}
-        self._seeds, options = configure(host, port, seeds, given, defaults=(HOST_DEFAULT, PORT_DEFAULT))
+        overrides: dict[str, Any] = {"decode_responses": decode_responses, **settings}
+        self._seeds, options = configure(host, port, seeds, overrides, defaults=(HOST_DEFAULT, PORT_DEFAULT))
         self.options = options
         self._executor = make_async_executor(self._seeds, options)
         self.scripts = self._executor.router.scripts
@@ -175,7 +175,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
         try:
             return await self.connect()
         except ClusterError as exc:
-            begin_without(exc)
+            tolerate_startup_outage(exc)
             return self
 
     async def __aexit__(self, *exc_info: object) -> None:
@@ -210,14 +210,14 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
             access = Access.IDEMPOTENT if repeatable else Access.WRITE
         request = await self._executor.request_for(args, access=access, binary=binary)
         timeout_ms = self.options.limit_ms(timeout_s, held_ms=request.block_ms)
-        asked = None if node is None else Address(*node)
+        target_node = None if node is None else Address(*node)
         if is_wait(request):
             await self._ensure_loaded()
-            part = asking(request, asked, self._executor.router.slots)
-        elif asked is None:
+            part = wait_part(request, target_node, self._executor.router.slots)
+        elif target_node is None:
             return await self._executor.call(request, timeout_ms)
         else:
-            part = Part(request, asked)
+            part = Part(request, target_node)
         (reply,) = await self._executor.replies([part], timeout_ms)
         if isinstance(reply, Exception):
             raise reply
@@ -253,8 +253,8 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
             raise_on_error: Raise ``PipelineError`` if any command fails. If false, each error is returned in
                 place of that command's result.
         """
-        kind = AsyncTransaction if transaction else AsyncPipeline
-        return kind(self._executor, raise_on_error=raise_on_error)
+        factory = AsyncTransaction if transaction else AsyncPipeline
+        return factory(self._executor, raise_on_error=raise_on_error)
 
     async def transaction(
         self,
@@ -275,7 +275,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
         Raises:
             WatchError: The watched keys were still changing when ``timeout_s`` expired.
         """
-        attempts = Repetition(self.options)
+        attempts = TransactionRetries(self.options)
         with self._executor.transaction():
             while True:
                 async with self.pipeline(transaction=True) as pipe:
@@ -285,8 +285,8 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
                         value = await func(pipe)
                         results = await pipe.execute()
                         return value if value_from_callable else results
-                    except REPEATED as exc:
-                        pause_s = attempts.pause_s(exc, watch_delay)
+                    except RETRYABLE_ERRORS as exc:
+                        pause_s = attempts.next_delay_s(exc, watch_delay)
                 await anyio.sleep(pause_s)
 
     async def dedicated(
@@ -315,7 +315,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
         """The redis-py name for :meth:`execute`. As in redis-py, ``"CONFIG GET"`` may be a single
         argument.
         """
-        return await self.execute(*one_by_one(args))
+        return await self.execute(*split_command_name(args))
 
     def register_script(self, script: str | bytes) -> Script:
         """Return a callable for a Lua script, which takes ``keys`` and ``args``.
@@ -354,8 +354,8 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
             AsyncPlainLock,  # lazy import: the lock modules import the client
         )
 
-        kind: Any = lock_class or AsyncPlainLock
-        made: AsyncPlainLock = kind(
+        factory: Any = lock_class or AsyncPlainLock
+        lock: AsyncPlainLock = factory(
             self,
             name,
             timeout=timeout,
@@ -365,7 +365,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
             thread_local=thread_local,
             raise_on_release_error=raise_on_release_error,
         )
-        return made
+        return lock
 
     def pubsub(self, *, ignore_subscribe_messages: bool = False) -> AsyncPubSub:
         """Create a Pub/Sub subscriber. See :class:`AsyncPubSub`."""
@@ -389,10 +389,10 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
         Raises:
             SlotNotCoveredError: The primary is unknown, as is always so before the client has connected.
         """
-        return self._executor.router_at_hand().node_for(key, None)
+        return self._executor.current_router().node_for(key, None)
 
     async def run_each(  # async only
-        self, requests: Sequence[Request[Any]], hurry: Hurry | None = None
+        self, requests: Sequence[Request[Any]], hurry: RetryBudget | None = None
     ) -> list[Any]:
         """Send a few retryable commands concurrently, with no ordering guarantee, and return their replies.
 
@@ -404,7 +404,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
             timeout_ms, retries_max = min(timeout_ms, hurry.limit_ms), hurry.retries_max
         return await self._executor.call_each(requests, timeout_ms, retries_max)
 
-    def run(self, operation: Operation[R], hurry: Hurry | None = None) -> Awaitable[R]:
+    def run(self, operation: Operation[R], hurry: RetryBudget | None = None) -> Awaitable[R]:
         """Execute an operation and return its result. All typed command methods go through this method.
 
         Args:
@@ -427,7 +427,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], Identity, Target, Generi
         await self._executor.ensure_loaded()
         parts = operation.parts(self._executor.router.slots)
         replies = await self._executor.replies(parts, self.options.timeout_ms)
-        outcome = merged(operation, parts, replies)
+        outcome = merge_replies(operation, parts, replies)
         if isinstance(outcome, Exception):
             raise outcome
         return outcome

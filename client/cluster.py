@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, Unpack, 
 import attrs
 
 from pycluster.client.address import HOST_DEFAULT, PORT_DEFAULT, Address
-from pycluster.client.commands.arguments import one_by_one
+from pycluster.client.commands.arguments import split_command_name
 from pycluster.client.commands.iteration import Iteration
 from pycluster.client.commands.methods import BlockingCommands
 from pycluster.client.commands.registered_script import Script
@@ -18,18 +18,18 @@ from pycluster.client.configuration import configure
 from pycluster.client.connections.dedicated import DedicatedConnection
 from pycluster.client.errors import ClusterError
 from pycluster.client.executors.observed import make_executor
-from pycluster.client.identity import Identity
+from pycluster.client.identity import PicklableClient
 from pycluster.client.options import Settings
 from pycluster.client.pipelines.pipeline import Pipeline
-from pycluster.client.pipelines.queue import merged
+from pycluster.client.pipelines.queue import merge_replies
 from pycluster.client.pipelines.transaction import Transaction
-from pycluster.client.pipelines.transaction_steps import REPEATED, Repetition
+from pycluster.client.pipelines.transaction_steps import RETRYABLE_ERRORS, TransactionRetries
 from pycluster.client.protocol.command_table import Access
-from pycluster.client.protocol.request import Operation, Part, Request, Target, V
+from pycluster.client.protocol.request import Operation, OperationRunner, Part, Request, V
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.pubsub import PubSub
-from pycluster.client.routing.acknowledgement import asking, is_wait
-from pycluster.client.routing.circuit_breaker import CircuitBreaker, Hurry, begin_without
+from pycluster.client.routing.acknowledgement import is_wait, wait_part
+from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget, tolerate_startup_outage
 
 if TYPE_CHECKING:
     from pycluster.client.patterns.locks.plain_lock import PlainLock
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 
-class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
+class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunner, Generic[V]):
     """A client for a cluster or a standalone server. It is safe to share between threads.
 
     The client connects lazily: on the first command, on entering ``with``, or on :meth:`connect`.
@@ -163,7 +163,7 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         try:
             return self.connect()
         except ClusterError as exc:
-            begin_without(exc)
+            tolerate_startup_outage(exc)
             return self
 
     def __exit__(self, *exc_info: object) -> None:
@@ -201,7 +201,7 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         asked = None if node is None else Address(*node)
         if is_wait(request):
             self._ensure_loaded()
-            part = asking(request, asked, self._executor.router.slots)
+            part = wait_part(request, asked, self._executor.router.slots)
         elif asked is None:
             return self._executor.call(request, timeout_ms)
         else:
@@ -261,7 +261,7 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         Raises:
             WatchError: The watched keys were still changing when ``timeout_s`` expired.
         """
-        attempts = Repetition(self.options)
+        attempts = TransactionRetries(self.options)
         with self._executor.transaction():
             while True:
                 with self.pipeline(transaction=True) as pipe:
@@ -271,8 +271,8 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
                         value = func(pipe)
                         results = pipe.execute()
                         return value if value_from_callable else results
-                    except REPEATED as exc:
-                        pause_s = attempts.pause_s(exc, watch_delay)
+                    except RETRYABLE_ERRORS as exc:
+                        pause_s = attempts.next_delay_s(exc, watch_delay)
                 time.sleep(pause_s)
 
     def dedicated(
@@ -301,7 +301,7 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         """The redis-py name for :meth:`execute`. As in redis-py, ``"CONFIG GET"`` may be a single
         argument.
         """
-        return self.execute(*one_by_one(args))
+        return self.execute(*split_command_name(args))
 
     def register_script(self, script: str | bytes) -> Script:
         """Return a callable for a Lua script, which takes ``keys`` and ``args``.
@@ -375,9 +375,9 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         Raises:
             SlotNotCoveredError: The primary is unknown.
         """
-        return self._executor.router_at_hand().node_for(key, None)
+        return self._executor.current_router().node_for(key, None)
 
-    def run(self, operation: Operation[R], hurry: Hurry | None = None) -> R:
+    def run(self, operation: Operation[R], hurry: RetryBudget | None = None) -> R:
         """Execute an operation and return its result. All typed command methods go through this method.
 
         Args:
@@ -400,7 +400,7 @@ class Cluster(BlockingCommands[V], Iteration[V], Identity, Target, Generic[V]):
         self._executor.ensure_loaded()
         parts = operation.parts(self._executor.router.slots)
         replies = self._executor.replies(parts, self.options.timeout_ms)
-        outcome = merged(operation, parts, replies)
+        outcome = merge_replies(operation, parts, replies)
         if isinstance(outcome, Exception):
             raise outcome
         return outcome

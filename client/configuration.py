@@ -11,7 +11,7 @@ from pycluster.client.address import Address
 from pycluster.client.errors import UsageError
 from pycluster.client.options import ClientOptions, ReadFrom
 
-OTHER_NAMES: Final = {
+REDIS_PY_ALIASES: Final = {
     "socket_timeout": "timeout_s",
     "socket_connect_timeout": "connect_timeout_s",
     "max_connections": "pool_size_max",
@@ -19,10 +19,10 @@ OTHER_NAMES: Final = {
 }
 """Maps redis-py's setting names to ours."""
 
-_NAMES: Final = frozenset(field.name for field in attrs.fields(ClientOptions) if field.init)
+_OPTION_NAMES: Final = frozenset(field.name for field in attrs.fields(ClientOptions) if field.init)
 
 
-def _node(node: Any) -> Address:
+def _to_address(node: Any) -> Address:
     """Convert a seed to an address.
 
     Accepts a ``(host, port)`` pair, or any mapping or object with a host and a port, such as redis-py's
@@ -35,7 +35,7 @@ def _node(node: Any) -> Address:
     return Address(*node)
 
 
-def _checked(node: Address) -> Address:
+def _validate_seed(node: Address) -> Address:
     """Validate a seed's host and return the seed. Raises ``UsageError``, which is clearer than a DNS
     error.
     """
@@ -68,8 +68,8 @@ def configure(
         UsageError: A setting is given twice, or a host is invalid.
         TypeError: A setting is unknown.
     """
-    nodes = [_node(seed) for seed in seeds]
-    nodes += [_node(node) for node in settings.pop("startup_nodes", None) or ()]
+    nodes = [_to_address(seed) for seed in seeds]
+    nodes += [_to_address(node) for node in settings.pop("startup_nodes", None) or ()]
     url = settings.pop("url", None)
     if url is not None:
         from pycluster.client.url import parse_urls  # lazy import: most programs pass a host
@@ -77,13 +77,13 @@ def configure(
         parsed = parse_urls(url)
         nodes += parsed.seeds
         settings = {**parsed.settings, **settings}
-    named = host is not None and ((host, port) != defaults or not nodes)
-    first = [Address(host, port)] if named and host is not None else []
-    different = dict.fromkeys(map(_checked, [*first, *nodes]))
-    return tuple(different), ClientOptions(**_translated(settings))
+    uses_host = host is not None and ((host, port) != defaults or not nodes)
+    first = [Address(host, port)] if uses_host and host is not None else []
+    unique_seeds = dict.fromkeys(map(_validate_seed, [*first, *nodes]))
+    return tuple(unique_seeds), ClientOptions(**_translate_settings(settings))
 
 
-def _translated(settings: dict[str, Any]) -> dict[str, Any]:
+def _translate_settings(settings: dict[str, Any]) -> dict[str, Any]:
     """Translate redis-py's setting names to ours. A redis-py setting that is None keeps our default."""
     options: dict[str, Any] = {}
     tls = {name[4:]: settings.pop(name) for name in tuple(settings) if name.startswith("ssl_")}
@@ -103,11 +103,11 @@ def _translated(settings: dict[str, Any]) -> dict[str, Any]:
     if settings.pop("read_from_replicas", False):
         options["read_from"] = ReadFrom.ANY
     for name, value in settings.items():
-        ours = OTHER_NAMES.get(name, name)
-        if ours not in _NAMES:
+        option_name = REDIS_PY_ALIASES.get(name, name)
+        if option_name not in _OPTION_NAMES:
             raise TypeError(f"unknown client argument {name!r}")
-        if ours in options or (ours != name and ours in settings):
-            raise UsageError(f"{name} is an alias of {ours}: specify only one of them")
-        if value is not None or ours == name:
-            options[ours] = value
+        if option_name in options or (option_name != name and option_name in settings):
+            raise UsageError(f"{name} is an alias of {option_name}: specify only one of them")
+        if value is not None or option_name == name:
+            options[option_name] = value
     return options

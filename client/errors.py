@@ -46,11 +46,11 @@ class ClusterError(Exception):
 
     def __reduce__(self) -> tuple[Callable[..., ClusterError], tuple[Any, ...], dict[str, Any]]:
         # Default unpickling calls the class with the message only, but most subclasses take other arguments.
-        return _remade, (type(self), self.args), self.__dict__
+        return _unpickle_error, (type(self), self.args), self.__dict__
 
 
-def _remade(kind: type[ClusterError], args: tuple[Any, ...]) -> ClusterError:
-    error = kind.__new__(kind)
+def _unpickle_error(error_class: type[ClusterError], args: tuple[Any, ...]) -> ClusterError:
+    error = error_class.__new__(error_class)
     error.args = args
     return error
 
@@ -64,9 +64,9 @@ class ArgumentError(UsageError, TypeError):
 
     def __init__(self, position: int, value: object) -> None:
         kind = type(value).__name__
-        why = " (bool and None are ambiguous)" if value is None or isinstance(value, bool) else ""
+        hint = " (bool and None are ambiguous)" if value is None or isinstance(value, bool) else ""
         super().__init__(
-            f"argument {position} has the unsupported type {kind}; use bytes, str, int or float{why}"
+            f"argument {position} has the unsupported type {kind}; use bytes, str, int or float{hint}"
         )
         self.position, self.kind = position, kind
 
@@ -188,10 +188,10 @@ class RedirectError(ResponseError):
 
     def __init__(self, message: str) -> None:
         super().__init__(message)
-        words = message.split(" ")
-        if len(words) != 3 or not (words[1].isascii() and words[1].isdigit()):
+        parts = message.split(" ")
+        if len(parts) != 3 or not (parts[1].isascii() and parts[1].isdigit()):
             raise ValueError(f"malformed redirect: {message!r}")
-        self.slot, self.endpoint = int(words[1]), words[2]
+        self.slot, self.endpoint = int(parts[1]), parts[2]
 
     def address(self, asked: Address) -> Address | None:
         """Return the target of a redirect sent by ``asked``, or None if the server does not know its host.
@@ -282,8 +282,12 @@ class NoNodeReachableError(ClusterError):
 
     def __init__(self, causes: Sequence[tuple[Address, Exception]]) -> None:
         # A NodeError already includes the address; prefix it to other errors.
-        said = [str(exc) if isinstance(exc, NodeError) else f"{address}: {exc}" for address, exc in causes]
-        super().__init__("no cluster node is reachable: " + ("; ".join(said) or "no node address is known"))
+        messages = [
+            str(exc) if isinstance(exc, NodeError) else f"{address}: {exc}" for address, exc in causes
+        ]
+        super().__init__(
+            "no cluster node is reachable: " + ("; ".join(messages) or "no node address is known")
+        )
         self.causes = tuple(causes)
 
 
@@ -365,8 +369,8 @@ _BY_CODE: dict[str, type[ResponseError]] = {
 
 def error_from_reply(message: str) -> ResponseError:
     """Build the exception for an error reply. The error code, its first word, selects the class."""
-    kind = _BY_CODE.get(message.partition(" ")[0], ResponseError)
+    error_class = _BY_CODE.get(message.partition(" ")[0], ResponseError)
     try:
-        return kind(message)
+        return error_class(message)
     except ValueError:  # a malformed MOVED or ASK cannot be followed
         return ResponseError(message)

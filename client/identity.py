@@ -10,10 +10,10 @@ import attrs
 from pycluster.client.address import Address
 from pycluster.client.options import ClientOptions
 
-_GIVEN: Final = tuple(field.name for field in attrs.fields(ClientOptions) if field.init)
+_INIT_OPTION_NAMES: Final = tuple(field.name for field in attrs.fields(ClientOptions) if field.init)
 
 
-class Identity:
+class PicklableClient:
     """Base class that gives both clients their ``repr`` and makes them picklable.
 
     A pickled client contains only its seeds and settings, including the password. The unpickled copy opens
@@ -27,6 +27,6 @@ class Identity:
         return f"<{type(self).__name__} {','.join(map(str, self._seeds))}>"
 
     def __reduce__(self) -> tuple[Any, ...]:
-        kind: Any = type(self)
-        settings = {name: getattr(self.options, name) for name in _GIVEN}
-        return partial(kind, None, seeds=self._seeds, **settings), ()
+        client_class: Any = type(self)
+        settings = {name: getattr(self.options, name) for name in _INIT_OPTION_NAMES}
+        return partial(client_class, None, seeds=self._seeds, **settings), ()

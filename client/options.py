@@ -121,7 +121,7 @@ class ClientOptions:
     known_sockets: UnixSockets = attrs.field(init=False, factory=UnixSockets, eq=False, repr=False)
 
     @timeout_ms.default
-    def _whole_ms(self) -> int:
+    def _default_timeout_ms(self) -> int:
         return max(1, round(self.timeout_s * 1_000))
 
     def tell(self, event: Event) -> None:

@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 from pycluster.client.address import Address
 from pycluster.client.errors import ConnectionFailedError
 
-QUESTION: Final = ("CLIENT", "UNIXSOCKET")
+DISCOVERY_COMMAND: Final = ("CLIENT", "UNIXSOCKET")
 """The discovery command. A node replies with its socket path, the user ID of the listener, its run ID and the
 client's address as the node sees it. Other servers do not implement this command.
 """
@@ -23,7 +23,7 @@ client's address as the node sees it. Other servers do not implement this comman
 _CREDENTIALS: Final = struct.Struct("3i")
 
 
-class _Place(NamedTuple):
+class _SocketInfo(NamedTuple):
     path: str
     user: str
     run_id: str
@@ -33,23 +33,23 @@ class UnixSockets:
     """The Unix sockets that nodes have advertised to one client. Thread-safe."""
 
     def __init__(self) -> None:
-        self._places: dict[Address, _Place] = {}
+        self._sockets: dict[Address, _SocketInfo] = {}
 
     def connect(self, address: Address) -> socket.socket | None:
         """Connect to the Unix socket of the node at ``address`` without blocking. Returns None to use TCP."""
-        place = self._places.get(address)
-        if place is None:
+        info = self._sockets.get(address)
+        if info is None:
             return None
         sock = socket.socket(socket.AF_UNIX)
         sock.setblocking(False)
-        if sock.connect_ex(place.path) == 0 and _listening_user(sock) == place.user:
+        if sock.connect_ex(info.path) == 0 and _listening_user(sock) == info.user:
             return sock
         sock.close()
         self.forget(address)
         return None
 
-    def hear(self, address: Address, reply: Any, own_address: str) -> None:
-        """Process a node's reply to :data:`QUESTION`: record its socket, or verify it if already connected to
+    def handle_discovery_reply(self, address: Address, reply: Any, own_address: str) -> None:
+        """Process a node's reply to :data:`DISCOVERY_COMMAND`: record its socket, or verify it if already connected to
         it.
 
         The socket is recorded only if the node sees the client at ``own_address``, so that an intermediary
@@ -59,18 +59,18 @@ class UnixSockets:
             ConnectionFailedError: The reply arrived over a Unix socket, but not from the node that advertised
                 it.
         """
-        place, seen_address = _read(reply)
+        info, seen_address = _parse_reply(reply)
         if own_address.startswith("/"):
-            if place is None or place != self._places.get(address):
+            if info is None or info != self._sockets.get(address):
                 raise ConnectionFailedError(
                     address, f"another process is listening on the node's Unix socket {own_address}"
                 )
-        elif place is not None and seen_address == own_address:
-            self._places[address] = place
+        elif info is not None and seen_address == own_address:
+            self._sockets[address] = info
 
     def forget(self, address: Address) -> None:
         """Use TCP for this node until it advertises its socket again."""
-        self._places.pop(address, None)
+        self._sockets.pop(address, None)
 
 
 def own_address(sock: socket.socket) -> str:
@@ -79,26 +79,26 @@ def own_address(sock: socket.socket) -> str:
     For a Unix socket, the address is the socket's path.
     """
     try:
-        here, there = sock.getsockname(), sock.getpeername()
+        local, peer = sock.getsockname(), sock.getpeername()
     except OSError:  # the peer has already closed the connection
         return ""
     if sock.family == socket.AF_UNIX:
-        return str(there)
-    return str(Address(*here[:2])) if there[0] == here[0] or there[0].startswith("127.") else ""
+        return str(peer)
+    return str(Address(*local[:2])) if peer[0] == local[0] or peer[0].startswith("127.") else ""
 
 
 def _listening_user(sock: socket.socket) -> str:
-    found = sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    _pid, user, _group = _CREDENTIALS.unpack(found)
+    credentials = sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+    _pid, user, _group = _CREDENTIALS.unpack(credentials)
     return str(user)
 
 
-def _read(reply: Any) -> tuple[_Place | None, str]:
+def _parse_reply(reply: Any) -> tuple[_SocketInfo | None, str]:
     """Parse a reply to the advertised socket and the client's address. The socket is None for any other
     reply.
     """
     elements = reply if isinstance(reply, list) else []
-    match [os.fsdecode(each) if isinstance(each, bytes) else str(each) for each in elements]:
+    match [os.fsdecode(element) if isinstance(element, bytes) else str(element) for element in elements]:
         case [path, user, run_id, seen_address, *_]:
-            return _Place(path, user, run_id), seen_address
+            return _SocketInfo(path, user, run_id), seen_address
     return None, ""

@@ -14,14 +14,14 @@ from pycluster.client.connections.tls import verify_mode
 from pycluster.client.errors import UsageError
 from pycluster.client.options import ReadFrom
 
-BETWEEN_URLS: Final = re.compile(r"\s*[;,]\s*(?=rediss?://)")
+URL_SEPARATOR: Final = re.compile(r"\s*[;,]\s*(?=rediss?://)")
 
-_TRUTH = {"1": True, "true": True, "yes": True, "0": False, "false": False, "no": False}
+_BOOLEANS = {"1": True, "true": True, "yes": True, "0": False, "false": False, "no": False}
 
 
-def _truth(text: str) -> bool:
+def _parse_bool(text: str) -> bool:
     try:
-        return _TRUTH[text.lower()]
+        return _BOOLEANS[text.lower()]
     except KeyError:
         raise ValueError(f"{text!r} is not a boolean: use true or false") from None
 
@@ -33,15 +33,15 @@ _QUERY_SETTINGS: dict[str, Callable[[str], Any]] = {
     "connect_timeout_s": float,
     "pool_size_max": int,
     "retries_max": int,
-    "retry_lost_writes": _truth,
+    "retry_lost_writes": _parse_bool,
     "read_from": ReadFrom,
     "pipeline_depth_max": int,
-    "unix_sockets": _truth,
-    "decode_responses": _truth,
+    "unix_sockets": _parse_bool,
+    "decode_responses": _parse_bool,
     "socket_timeout": float,
     "socket_connect_timeout": float,
     "max_connections": int,
-    "read_from_replicas": _truth,
+    "read_from_replicas": _parse_bool,
     "db": int,
     "ssl_ca_certs": str,
     "ssl_ca_path": str,
@@ -49,7 +49,7 @@ _QUERY_SETTINGS: dict[str, Callable[[str], Any]] = {
     "ssl_certfile": str,
     "ssl_keyfile": str,
     "ssl_cert_reqs": verify_mode,
-    "ssl_check_hostname": _truth,
+    "ssl_check_hostname": _parse_bool,
 }
 
 
@@ -93,9 +93,9 @@ def parse_url(url: str) -> ParsedUrl:
         settings["username"] = unquote(username) or None
         settings["password"] = unquote(password) if colon else None
     try:
-        seeds = _seeds(hosts)
+        seeds = _parse_seeds(hosts)
         if path:
-            settings["database"] = _database(path)
+            settings["database"] = _parse_database(path)
         settings.update(_query_settings(query))
     except ValueError as exc:
         if "@" in path + query:
@@ -108,7 +108,7 @@ def parse_url(url: str) -> ParsedUrl:
     return ParsedUrl(seeds, settings)
 
 
-def _seeds(hosts: str) -> tuple[Address, ...]:
+def _parse_seeds(hosts: str) -> tuple[Address, ...]:
     # Never quote the input in errors: if `@host` is missing or an `&` is misplaced, it contains a password.
     try:
         return tuple(Address.parse(host.strip()) for host in hosts.split(","))
@@ -116,7 +116,7 @@ def _seeds(hosts: str) -> tuple[Address, ...]:
         raise ValueError("an address is not HOST:PORT, or its port is invalid") from None
 
 
-def _database(path: str) -> int:
+def _parse_database(path: str) -> int:
     try:
         return int(path)
     except ValueError:
@@ -140,10 +140,12 @@ def parse_urls(urls: str | Iterable[str]) -> ParsedUrl:
 
     The result has the seeds of all URLs. Each setting comes from the first URL that specifies it.
     """
-    parsed = [parse_url(url) for url in (BETWEEN_URLS.split(urls) if isinstance(urls, str) else urls)]
+    parsed = [parse_url(url) for url in (URL_SEPARATOR.split(urls) if isinstance(urls, str) else urls)]
     if not parsed:
         raise UsageError("at least one URL is required")
     settings: dict[str, Any] = {}
-    for one in reversed(parsed):
-        settings.update(one.settings)
-    return ParsedUrl(tuple(dict.fromkeys(seed for one in parsed for seed in one.seeds)), settings)
+    for parsed_url in reversed(parsed):
+        settings.update(parsed_url.settings)
+    return ParsedUrl(
+        tuple(dict.fromkeys(seed for parsed_url in parsed for seed in parsed_url.seeds)), settings
+    )

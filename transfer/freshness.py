@@ -213,7 +213,7 @@ class _Node:
         """Return the reply to a command, or None if the node does not support SENTINEL. Other errors raise
         `StaleError`.
         """
-        [reply] = self._connection.converse([args], self._timeout_ms)
+        [reply] = self._connection.call_many([args], self._timeout_ms)
         if not isinstance(reply, ResponseError):
             return reply
         if args[0] == "SENTINEL" and "unknown command" in reply.message:

@@ -151,7 +151,7 @@ def _size(action: Send | Whole) -> int:
 def _transaction(whole: Whole) -> Request[Any]:
     """Build one MULTI/EXEC request for a transaction. Errors of individual commands appear in the reply."""
     before = (pack((b"MULTI",)), *(pack(tuple(send.args)) for send in whole.sends))
-    return Request((b"EXEC",), whole.keys[0], Access.WRITE, before=before)
+    return Request((b"EXEC",), whole.keys[0], Access.WRITE, prelude=before)
 
 
 def _shown(key: bytes) -> str:

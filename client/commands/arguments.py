@@ -9,12 +9,12 @@ from typing import Any, Literal, TypeAlias
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.resp import Argument
 
-Some: TypeAlias = Argument | Iterable[Argument]
+OneOrMany: TypeAlias = Argument | Iterable[Argument]
 """A single argument or an iterable of arguments."""
 
-Span: TypeAlias = int | datetime.timedelta
+Duration: TypeAlias = int | datetime.timedelta
 """A duration. An integer is interpreted in the command's unit (seconds or milliseconds)."""
-Moment: TypeAlias = int | datetime.datetime
+Timestamp: TypeAlias = int | datetime.datetime
 """A point in time. An integer is a Unix timestamp in the command's unit (seconds or milliseconds)."""
 
 ExpireCondition = Literal["NX", "XX", "GT", "LT"]
@@ -25,7 +25,7 @@ ExpireCondition = Literal["NX", "XX", "GT", "LT"]
 CommandArgs: TypeAlias = tuple[Argument, ...]
 
 
-def listed(first: Some, others: Iterable[Argument] = ()) -> CommandArgs:
+def flatten_args(first: OneOrMany, others: Iterable[Argument] = ()) -> CommandArgs:
     """Flatten the arguments into one tuple, so that ``f("a", "b")`` and ``f(["a", "b"])`` are equivalent.
 
     A string such as ``"ab"`` counts as one argument.
@@ -35,16 +35,16 @@ def listed(first: Some, others: Iterable[Argument] = ()) -> CommandArgs:
     return (*first, *others)
 
 
-def one_by_one(args: CommandArgs) -> CommandArgs:
+def split_command_name(args: CommandArgs) -> CommandArgs:
     """Split a first argument that holds both command and subcommand, such as redis-py's ``"CONFIG GET"``."""
     if args and isinstance(args[0], str):
         return (*args[0].split(), *args[1:])
     return args
 
 
-def flags(**given: bool) -> CommandArgs:
+def flags(**values: bool) -> CommandArgs:
     """Return the upper-case names of the keyword arguments that are true."""
-    return tuple(name.upper() for name, value in given.items() if value)
+    return tuple(name.upper() for name, value in values.items() if value)
 
 
 def options(**given: Argument | None) -> CommandArgs:
@@ -52,53 +52,60 @@ def options(**given: Argument | None) -> CommandArgs:
     return tuple(arg for name, value in given.items() if value is not None for arg in (name.upper(), value))
 
 
-def one_of(**given: Any) -> None:
+def check_mutually_exclusive(**values: Any) -> None:
     """Raise ``UsageError`` if more than one of these mutually exclusive options is set."""
-    names = [name for name, value in given.items() if value is not None and value is not False]
+    names = [name for name, value in values.items() if value is not None and value is not False]
     if len(names) > 1:
         raise UsageError(f"{' and '.join(names)} are mutually exclusive")
 
 
-def seconds(span: Span) -> int:
+def seconds(duration: Duration) -> int:
     """Convert a duration to whole seconds."""
-    return int(span.total_seconds()) if isinstance(span, datetime.timedelta) else span
+    return int(duration.total_seconds()) if isinstance(duration, datetime.timedelta) else duration
 
 
-def milliseconds(span: Span) -> int:
+def milliseconds(duration: Duration) -> int:
     """Convert a duration to whole milliseconds."""
-    return span // datetime.timedelta(milliseconds=1) if isinstance(span, datetime.timedelta) else span
+    return (
+        duration // datetime.timedelta(milliseconds=1)
+        if isinstance(duration, datetime.timedelta)
+        else duration
+    )
 
 
-def unix_seconds(moment: Moment) -> int:
+def unix_seconds(timestamp: Timestamp) -> int:
     """Convert a point in time to a Unix timestamp in seconds."""
-    return int(moment.timestamp()) if isinstance(moment, datetime.datetime) else moment
+    return int(timestamp.timestamp()) if isinstance(timestamp, datetime.datetime) else timestamp
 
 
-def unix_milliseconds(moment: Moment) -> int:
+def unix_milliseconds(timestamp: Timestamp) -> int:
     """Convert a point in time to a Unix timestamp in milliseconds."""
-    return int(moment.timestamp() * 1_000) if isinstance(moment, datetime.datetime) else moment
+    return int(timestamp.timestamp() * 1_000) if isinstance(timestamp, datetime.datetime) else timestamp
 
 
 def expiry(
-    ex: Span | None = None, px: Span | None = None, exat: Moment | None = None, pxat: Moment | None = None
+    ex: Duration | None = None,
+    px: Duration | None = None,
+    exat: Timestamp | None = None,
+    pxat: Timestamp | None = None,
 ) -> CommandArgs:
     """Return the EX, PX, EXAT or PXAT arguments. Raises ``UsageError`` if more than one is set."""
-    given: list[CommandArgs] = []
+    candidates: list[CommandArgs] = []
     if ex is not None:
-        given.append(("EX", seconds(ex)))
+        candidates.append(("EX", seconds(ex)))
     if px is not None:
-        given.append(("PX", milliseconds(px)))
+        candidates.append(("PX", milliseconds(px)))
     if exat is not None:
-        given.append(("EXAT", unix_seconds(exat)))
+        candidates.append(("EXAT", unix_seconds(exat)))
     if pxat is not None:
-        given.append(("PXAT", unix_milliseconds(pxat)))
-    if len(given) > 1:
+        candidates.append(("PXAT", unix_milliseconds(pxat)))
+    if len(candidates) > 1:
         raise UsageError(
-            f"specify only one expiry option, not {' and '.join(str(name) for name, _ in given)}"
+            f"specify only one expiry option, not {' and '.join(str(name) for name, _ in candidates)}"
         )
-    return given[0] if given else ()
+    return candidates[0] if candidates else ()
 
 
-def pairs(mapping: Mapping[Any, Argument]) -> CommandArgs:
+def flatten_mapping(mapping: Mapping[Any, Argument]) -> CommandArgs:
     """Flatten a mapping into alternating keys and values."""
     return tuple(arg for pair in mapping.items() for arg in pair)

@@ -8,7 +8,7 @@ from typing import Any, Generic
 
 from pycluster.client.address import Address
 from pycluster.client.commands.replies import Cast
-from pycluster.client.commands.scan import items_of, key_cursor
+from pycluster.client.commands.scan import key_cursor, page_items
 from pycluster.client.protocol.request import V
 from pycluster.client.protocol.resp import Argument
 
@@ -59,15 +59,15 @@ class AsyncIteration(ABC, Generic[V]):
         for node in self.primaries:
             cursor = key_cursor(match, count, type, _type)
             while (args := cursor.next_command()) is not None:
-                for key in cursor.take(await self.execute(*args, node=node)):
+                for key in cursor.advance(await self.execute(*args, node=node)):
                     yield key
 
-    async def _pages(self, scan: Any, name: Argument, **how: Any) -> AsyncIterator[Any]:
+    async def _scan_items(self, scan: Any, name: Argument, **scan_options: Any) -> AsyncIterator[Any]:
         cursor = None
         while cursor != 0:
-            cursor, page = await scan(name, cursor or 0, **how)
-            for one in items_of(page):
-                yield one
+            cursor, page = await scan(name, cursor or 0, **scan_options)
+            for item in page_items(page):
+                yield item
 
     def hscan_iter(
         self,
@@ -79,13 +79,13 @@ class AsyncIteration(ABC, Generic[V]):
         """Iterate over the ``(field, value)`` pairs of a hash, or only over its fields if ``no_values`` is
         set.
         """
-        return self._pages(self.hscan, name, match=match, count=count, no_values=no_values)
+        return self._scan_items(self.hscan, name, match=match, count=count, no_values=no_values)
 
     def sscan_iter(
         self, name: Argument, match: Argument | None = None, count: int | None = None
     ) -> AsyncIterator[V]:
         """Iterate over the members of a set with SSCAN."""
-        return self._pages(self.sscan, name, match=match, count=count)
+        return self._scan_items(self.sscan, name, match=match, count=count)
 
     def zscan_iter(
         self,
@@ -95,4 +95,4 @@ class AsyncIteration(ABC, Generic[V]):
         score_cast_func: Cast = float,
     ) -> AsyncIterator[tuple[V, Any]]:
         """Iterate over the ``(member, score)`` pairs of a sorted set with ZSCAN."""
-        return self._pages(self.zscan, name, match=match, count=count, score_cast_func=score_cast_func)
+        return self._scan_items(self.zscan, name, match=match, count=count, score_cast_func=score_cast_func)

@@ -20,8 +20,8 @@ def request(*args: Argument, decode: Callable[[Any], Any] | None = None) -> Requ
     return Request(args, spec.first_key(args), spec.access, decode)
 
 
-def blocking(*args: Argument, decode: Callable[[Any], Any] | None = None) -> Request[Any]:
+def blocking_request(*args: Argument, decode: Callable[[Any], Any] | None = None) -> Request[Any]:
     """Build the request for a blocking command, and record how long it may block on the server."""
-    made = request(*args, decode=decode)
-    made.block_ms = block_ms(str(args[0]), args)
-    return made
+    built = request(*args, decode=decode)
+    built.block_ms = block_ms(str(args[0]), args)
+    return built

@@ -5,12 +5,12 @@ from __future__ import annotations
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import (
     CommandArgs,
+    Duration,
     ExpireCondition,
-    Moment,
-    Span,
+    Timestamp,
+    check_mutually_exclusive,
     flags,
     milliseconds,
-    one_of,
     options,
     seconds,
     unix_milliseconds,
@@ -18,21 +18,21 @@ from pycluster.client.commands.arguments import (
 )
 from pycluster.client.commands.building import request
 from pycluster.client.protocol.command_table import READ, WRITE, Access
-from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, V, command, renamed
+from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, V, command, keyword_aliases
 from pycluster.client.protocol.resp import Argument
 
 
 def _expire(
-    name: str, key: Argument, when: int, condition: ExpireCondition | bool | None, **given: bool
+    name: str, key: Argument, when: int, condition: ExpireCondition | bool | None, **conditions: bool
 ) -> Request[bool]:
     if condition is True:  # redis-py has ``nx`` in this position
-        given["nx"] = True
-    args = flags(**given) + ((condition,) if isinstance(condition, str) else ())
+        conditions["nx"] = True
+    args = flags(**conditions) + ((condition,) if isinstance(condition, str) else ())
     if not args:
         # An expiry in the past deletes the key, so a retry would report that the key does not exist.
         access = Access.IDEMPOTENT if when > 0 and not name.endswith("AT") else WRITE
-        return Request((name, key, when), key, access, replies.done)
-    return Request((name, key, when, *args), key, WRITE, replies.done)
+        return Request((name, key, when), key, access, replies.as_bool)
+    return Request((name, key, when, *args), key, WRITE, replies.as_bool)
 
 
 class GenericCommands(CommandSet[V]):
@@ -61,11 +61,11 @@ class GenericCommands(CommandSet[V]):
         return SplitRequest("TOUCH", [(key,) for key in keys], READ, replies.total)
 
     @command
-    @renamed(name="key", time="seconds")
+    @keyword_aliases(name="key", time="seconds")
     def expire(
         self,
         key: Argument,
-        seconds: Span,
+        seconds: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -90,11 +90,11 @@ class GenericCommands(CommandSet[V]):
         return _expire("EXPIRE", key, _seconds(seconds), condition, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
-    @renamed(name="key", time="milliseconds")
+    @keyword_aliases(name="key", time="milliseconds")
     def pexpire(
         self,
         key: Argument,
-        milliseconds: Span,
+        milliseconds: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -106,11 +106,11 @@ class GenericCommands(CommandSet[V]):
         return _expire("PEXPIRE", key, _milliseconds(milliseconds), condition, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
-    @renamed(name="key", when="unix_s")
+    @keyword_aliases(name="key", when="unix_s")
     def expireat(
         self,
         key: Argument,
-        unix_s: Moment,
+        unix_s: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -122,11 +122,11 @@ class GenericCommands(CommandSet[V]):
         return _expire("EXPIREAT", key, unix_seconds(unix_s), condition, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
-    @renamed(name="key", when="unix_ms")
+    @keyword_aliases(name="key", when="unix_ms")
     def pexpireat(
         self,
         key: Argument,
-        unix_ms: Moment,
+        unix_ms: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -138,13 +138,13 @@ class GenericCommands(CommandSet[V]):
         return _expire("PEXPIREAT", key, unix_milliseconds(unix_ms), condition, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def persist(self, key: Argument) -> Request[bool]:
         """Remove a key's expiry. Returns False if the key has no expiry or does not exist."""
-        return Request(("PERSIST", key), key, WRITE, replies.done)
+        return Request(("PERSIST", key), key, WRITE, replies.as_bool)
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def ttl(self, key: Argument) -> Request[int]:
         """Return a key's time to live, rounded to seconds: -1 if it has no expiry, -2 if it does not
         exist.
@@ -152,7 +152,7 @@ class GenericCommands(CommandSet[V]):
         return Request(("TTL", key), key, READ, replies.integer)
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def pttl(self, key: Argument) -> Request[int]:
         """Return a key's time to live in milliseconds: -1 if it has no expiry, -2 if it does not exist."""
         return Request(("PTTL", key), key, READ, replies.integer)
@@ -172,25 +172,25 @@ class GenericCommands(CommandSet[V]):
         return Request(("PEXPIRETIME", key), key, READ, replies.integer)
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def type(self, key: Argument) -> Request[str]:
         """Return a key's data type, such as ``"string"``, or ``"none"`` if the key does not exist."""
         return Request(("TYPE", key), key, READ, replies.text)
 
     @command
-    @renamed(src="key", dst="new_key")
+    @keyword_aliases(src="key", dst="new_key")
     def rename(self, key: Argument, new_key: Argument) -> Request[None]:
         """Rename a key, overwriting ``new_key`` if it exists. Both names must be in the same hash slot.
 
         Raises:
             ResponseError: ``key`` does not exist.
         """
-        return Request(("RENAME", key, new_key), key, WRITE, replies.nothing)
+        return Request(("RENAME", key, new_key), key, WRITE, replies.discard)
 
     @command
     def renamenx(self, src: Argument, dst: Argument) -> Request[bool]:
         """Rename ``src`` to ``dst`` in the same hash slot. Returns False if ``dst`` already exists."""
-        return request("RENAMENX", src, dst, decode=replies.done)
+        return request("RENAMENX", src, dst, decode=replies.as_bool)
 
     @command
     def copy(
@@ -205,7 +205,7 @@ class GenericCommands(CommandSet[V]):
         Returns False if ``source`` does not exist, or if ``destination`` exists and ``replace`` is not set.
         """
         args: CommandArgs = options(db=destination_db) + flags(replace=replace)
-        return Request(("COPY", source, destination, *args), source, WRITE, replies.done)
+        return Request(("COPY", source, destination, *args), source, WRITE, replies.as_bool)
 
     @command
     def object_encoding(self, key: Argument) -> Request[str | None]:
@@ -220,7 +220,7 @@ class GenericCommands(CommandSet[V]):
         return request("MEMORY", "USAGE", key, *options(samples=samples))
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def dump(self, key: Argument) -> Request[bytes | None]:
         """Serialize a key's value for :meth:`restore`. Returns bytes, or None if the key does not exist."""
         return Request(("DUMP", key), key, READ, binary=True)
@@ -240,7 +240,7 @@ class GenericCommands(CommandSet[V]):
 
         ``ttl`` is the time to live in milliseconds; 0 means no expiry.
         """
-        one_of(idletime=idletime, frequency=frequency)
+        check_mutually_exclusive(idletime=idletime, frequency=frequency)
         args: CommandArgs = flags(replace=replace, absttl=absttl) + options(idletime=idletime, freq=frequency)
         return request("RESTORE", name, ttl, value, *args)
 

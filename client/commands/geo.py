@@ -6,44 +6,50 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from pycluster.client.commands import replies
-from pycluster.client.commands.arguments import CommandArgs, flags, one_of, options
+from pycluster.client.commands.arguments import CommandArgs, check_mutually_exclusive, flags, options
 from pycluster.client.commands.building import request
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
 
 
-def _within(
+def _radius_args(
     radius: float,
     unit: str | None,
     *,
     dist: bool,
     coord: bool,
     hash_: bool,
-    more: CommandArgs,
+    extra_args: CommandArgs,
     store: Argument | None,
     store_dist: Argument | None,
 ) -> tuple[CommandArgs, Callable[[Any], Any] | None]:
     """Return the GEORADIUS or GEORADIUSBYMEMBER arguments that follow the centre, and the reply decoder."""
-    one_of(store=store, store_dist=store_dist)
-    stored = options(store=store, storedist=store_dist)
-    args = (radius, unit or "m", *flags(withcoord=coord, withdist=dist, withhash=hash_), *more, *stored)
-    return args, None if stored else replies.places(dist=dist, hash_=hash_, coord=coord)
+    check_mutually_exclusive(store=store, store_dist=store_dist)
+    store_args = options(store=store, storedist=store_dist)
+    args = (
+        radius,
+        unit or "m",
+        *flags(withcoord=coord, withdist=dist, withhash=hash_),
+        *extra_args,
+        *store_args,
+    )
+    return args, None if store_args else replies.geo_results(dist=dist, hash_=hash_, coord=coord)
 
 
-def _count(count: int | None, any_: bool) -> tuple[Argument, ...]:
+def _count_args(count: int | None, any_: bool) -> tuple[Argument, ...]:
     if any_ and count is None:
         raise UsageError("the 'any' option requires 'count'")
     return options(count=count) + flags(any=any_)
 
 
-def _sorted(order: str | None) -> tuple[Argument, ...]:
+def _sort_args(order: str | None) -> tuple[Argument, ...]:
     if order not in (None, "ASC", "DESC"):
         raise UsageError(f"sort must be ASC or DESC, not {order!r}")
     return () if order is None else (order,)
 
 
-def _area(
+def _area_args(
     member: Argument | None,
     longitude: float | None,
     latitude: float | None,
@@ -77,7 +83,7 @@ class GeoCommands(CommandSet[V]):
 
         ``values`` is a flat sequence of longitude, latitude and member name, repeated for each member.
         """
-        one_of(nx=nx, xx=xx)
+        check_mutually_exclusive(nx=nx, xx=xx)
         if len(values) % 3:
             raise UsageError("values must be a flat sequence of longitude, latitude and name triples")
         return request("GEOADD", name, *flags(nx=nx, xx=xx, ch=ch), *values)
@@ -127,10 +133,10 @@ class GeoCommands(CommandSet[V]):
             A list of member names. With ``withdist``, ``withhash`` or ``withcoord``, each item is instead a
             list of the name followed by the requested distance, hash and coordinates, in that order.
         """
-        args = _area(member, longitude, latitude, radius, width, height, unit)
-        args += _sorted(sort) + _count(count, any)
+        args = _area_args(member, longitude, latitude, radius, width, height, unit)
+        args += _sort_args(sort) + _count_args(count, any)
         args += flags(withcoord=withcoord, withdist=withdist, withhash=withhash)
-        decode = replies.places(dist=withdist, hash_=withhash, coord=withcoord)
+        decode = replies.geo_results(dist=withdist, hash_=withhash, coord=withcoord)
         return request("GEOSEARCH", name, *args, decode=decode)
 
     @command
@@ -154,8 +160,8 @@ class GeoCommands(CommandSet[V]):
 
         With ``storedist``, each member's score is its distance from the centre.
         """
-        args = _area(member, longitude, latitude, radius, width, height, unit)
-        args += _sorted(sort) + _count(count, any) + flags(storedist=storedist)
+        args = _area_args(member, longitude, latitude, radius, width, height, unit)
+        args += _sort_args(sort) + _count_args(count, any) + flags(storedist=storedist)
         return request("GEOSEARCHSTORE", dest, name, *args)
 
     @command
@@ -176,13 +182,13 @@ class GeoCommands(CommandSet[V]):
         any: bool = False,
     ) -> Request[Any]:
         """Find the members within ``radius`` of a longitude and latitude. Superseded by :meth:`geosearch`."""
-        args, decode = _within(
+        args, decode = _radius_args(
             radius,
             unit,
             dist=withdist,
             coord=withcoord,
             hash_=withhash,
-            more=_count(count, any) + _sorted(sort),
+            extra_args=_count_args(count, any) + _sort_args(sort),
             store=store,
             store_dist=store_dist,
         )
@@ -205,13 +211,13 @@ class GeoCommands(CommandSet[V]):
         any: bool = False,
     ) -> Request[Any]:
         """Find the members within ``radius`` of another member. Superseded by :meth:`geosearch`."""
-        args, decode = _within(
+        args, decode = _radius_args(
             radius,
             unit,
             dist=withdist,
             coord=withcoord,
             hash_=withhash,
-            more=_count(count, any) + _sorted(sort),
+            extra_args=_count_args(count, any) + _sort_args(sort),
             store=store,
             store_dist=store_dist,
         )

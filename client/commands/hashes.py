@@ -8,16 +8,16 @@ from typing import Any, Literal
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import (
     CommandArgs,
-    Moment,
-    Some,
-    Span,
+    Duration,
+    OneOrMany,
+    Timestamp,
+    check_mutually_exclusive,
     expiry,
     flags,
-    listed,
+    flatten_args,
+    flatten_mapping,
     milliseconds,
-    one_of,
     options,
-    pairs,
     seconds,
     unix_milliseconds,
     unix_seconds,
@@ -28,26 +28,33 @@ from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
 
 
-def _fields(
-    key: Argument | None, value: Argument | None, mapping: Mapping[Any, Argument] | None, items: Some | None
+def _field_args(
+    key: Argument | None,
+    value: Argument | None,
+    mapping: Mapping[Any, Argument] | None,
+    items: OneOrMany | None,
 ) -> tuple[Argument, ...]:
     """Flatten fields and values, passed in any of the forms that redis-py accepts, into command arguments."""
-    args = (() if items is None else listed(items)) + (() if key is None else (key, _given(value)))
-    args += pairs(mapping) if mapping else ()
+    args = (() if items is None else flatten_args(items)) + (
+        () if key is None else (key, _require_value(value))
+    )
+    args += flatten_mapping(mapping) if mapping else ()
     if not args:
         raise UsageError("at least one field is required")
     return args
 
 
-def _given(value: Argument | None) -> Argument:
+def _require_value(value: Argument | None) -> Argument:
     if value is None:
         raise UsageError("a field requires a value")
     return value
 
 
-def _expire(command_name: str, name: Argument, when: int, fields: CommandArgs, **given: bool) -> Request[Any]:
-    one_of(**given)
-    return request(command_name, name, when, *flags(**given), "FIELDS", len(fields), *fields)
+def _expire(
+    command_name: str, name: Argument, when: int, fields: CommandArgs, **conditions: bool
+) -> Request[Any]:
+    check_mutually_exclusive(**conditions)
+    return request(command_name, name, when, *flags(**conditions), "FIELDS", len(fields), *fields)
 
 
 class HashCommands(CommandSet[V]):
@@ -72,7 +79,7 @@ class HashCommands(CommandSet[V]):
         Pass one field as ``key`` and ``value``, or several as ``mapping`` or as ``items`` (alternating fields
         and values).
         """
-        return request("HSET", name, *_fields(key, value, mapping, items))
+        return request("HSET", name, *_field_args(key, value, mapping, items))
 
     @command
     def hsetnx(self, name: Argument, key: Argument, value: Argument) -> Request[int]:
@@ -82,12 +89,12 @@ class HashCommands(CommandSet[V]):
     @command
     def hmset(self, name: Argument, mapping: Mapping[Any, Argument]) -> Request[bool]:
         """Set the fields in ``mapping`` and return True. Use :meth:`hset` to get the number of new fields."""
-        return request("HMSET", name, *_fields(None, None, mapping, None), decode=replies.done)
+        return request("HMSET", name, *_field_args(None, None, mapping, None), decode=replies.as_bool)
 
     @command
-    def hmget(self, name: Argument, keys: Some, *args: Argument) -> Request[list[V | None]]:
+    def hmget(self, name: Argument, keys: OneOrMany, *args: Argument) -> Request[list[V | None]]:
         """Return the values of the given fields, with None for each missing field."""
-        return request("HMGET", name, *listed(keys, args))
+        return request("HMGET", name, *flatten_args(keys, args))
 
     @command
     def hgetall(self, name: Argument) -> Request[dict[V, V]]:
@@ -117,7 +124,7 @@ class HashCommands(CommandSet[V]):
     @command
     def hexists(self, name: Argument, key: Argument) -> Request[bool]:
         """Return whether the field ``key`` exists in the hash ``name``."""
-        return request("HEXISTS", name, key, decode=replies.done)
+        return request("HEXISTS", name, key, decode=replies.as_bool)
 
     @command
     def hdel(self, name: Argument, *keys: Argument) -> Request[int]:
@@ -146,7 +153,7 @@ class HashCommands(CommandSet[V]):
         """
         if count is None:
             return request("HRANDFIELD", key)
-        return request("HRANDFIELD", key, count, *flags(withvalues=withvalues), decode=replies.flat)
+        return request("HRANDFIELD", key, count, *flags(withvalues=withvalues), decode=replies.flatten_pairs)
 
     @command
     def hscan(
@@ -162,8 +169,8 @@ class HashCommands(CommandSet[V]):
         With ``no_values``, the page is a list of fields instead.
         """
         args = options(match=match, count=count) + flags(novalues=bool(no_values))
-        read = list if no_values else replies.as_dict
-        return request("HSCAN", name, cursor, *args, decode=replies.scanned(read))
+        decode_page = list if no_values else replies.as_dict
+        return request("HSCAN", name, cursor, *args, decode=replies.scan_page(decode_page))
 
     @command
     def hgetdel(self, name: Argument, *keys: Argument) -> Request[list[V | None]]:
@@ -175,10 +182,10 @@ class HashCommands(CommandSet[V]):
         self,
         name: Argument,
         *keys: Argument,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         persist: bool = False,
     ) -> Request[list[V | None]]:
         """Return the values of the given fields, and set their expiry or remove it (``persist``)."""
@@ -193,10 +200,10 @@ class HashCommands(CommandSet[V]):
         value: Argument | None = None,
         mapping: Mapping[Any, Argument] | None = None,
         items: Iterable[Argument] | None = None,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         data_persist_option: Literal["FNX", "FXX"] | None = None,
         keepttl: bool = False,
     ) -> Request[int]:
@@ -205,7 +212,7 @@ class HashCommands(CommandSet[V]):
         With ``data_persist_option="FNX"``, the fields are set only if none of them exists; with ``"FXX"``,
         only if all of them exist.
         """
-        fields = _fields(key, value, mapping, items)
+        fields = _field_args(key, value, mapping, items)
         # Also accept the enum that redis-py uses for this option.
         option = getattr(data_persist_option, "value", data_persist_option)
         args: CommandArgs = () if option is None else (option,)
@@ -216,7 +223,7 @@ class HashCommands(CommandSet[V]):
     def hexpire(
         self,
         name: Argument,
-        seconds: Span,
+        seconds: Duration,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -235,7 +242,7 @@ class HashCommands(CommandSet[V]):
     def hpexpire(
         self,
         name: Argument,
-        milliseconds: Span,
+        milliseconds: Duration,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -249,7 +256,7 @@ class HashCommands(CommandSet[V]):
     def hexpireat(
         self,
         name: Argument,
-        unix_time_seconds: Moment,
+        unix_time_seconds: Timestamp,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -263,7 +270,7 @@ class HashCommands(CommandSet[V]):
     def hpexpireat(
         self,
         name: Argument,
-        unix_time_milliseconds: Moment,
+        unix_time_milliseconds: Timestamp,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,

@@ -12,17 +12,17 @@ def parse(reply: Any) -> dict[str, Any]:
     """
     text = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else str(reply)
     # Avoid splitlines(): it also splits on characters that can occur in error names.
-    ended = text.replace("\r\n", "\n").split("\n")
-    lines = (line.partition(":") for line in ended if line and not line.startswith("#"))
-    return {name: _value(value) for name, _colon, value in lines}
+    raw_lines = text.replace("\r\n", "\n").split("\n")
+    lines = (line.partition(":") for line in raw_lines if line and not line.startswith("#"))
+    return {name: _parse_value(value) for name, _colon, value in lines}
 
 
-def _value(text: str) -> Any:
+def _parse_value(text: str) -> Any:
     if "=" in text:
         pairs = (item.rpartition("=") for item in text.split(",") if "=" in item)
-        return {name: _value(value) for name, _equals, value in pairs}
+        return {name: _parse_value(value) for name, _equals, value in pairs}
     if "," in text:
-        return [_value(item) for item in text.split(",") if item]
+        return [_parse_value(item) for item in text.split(",") if item]
     for kind in (int, float):
         try:
             return kind(text)

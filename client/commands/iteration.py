@@ -9,7 +9,7 @@ from typing import Any, Generic
 
 from pycluster.client.address import Address
 from pycluster.client.commands.replies import Cast
-from pycluster.client.commands.scan import items_of, key_cursor
+from pycluster.client.commands.scan import key_cursor, page_items
 from pycluster.client.protocol.request import V
 from pycluster.client.protocol.resp import Argument
 
@@ -60,13 +60,13 @@ class Iteration(ABC, Generic[V]):
         for node in self.primaries:
             cursor = key_cursor(match, count, type, _type)
             while (args := cursor.next_command()) is not None:
-                yield from cursor.take(self.execute(*args, node=node))
+                yield from cursor.advance(self.execute(*args, node=node))
 
-    def _pages(self, scan: Any, name: Argument, **how: Any) -> Iterator[Any]:
+    def _scan_items(self, scan: Any, name: Argument, **how: Any) -> Iterator[Any]:
         cursor = None
         while cursor != 0:
             cursor, page = scan(name, cursor or 0, **how)
-            yield from items_of(page)
+            yield from page_items(page)
 
     def hscan_iter(
         self,
@@ -78,13 +78,13 @@ class Iteration(ABC, Generic[V]):
         """Iterate over the ``(field, value)`` pairs of a hash, or only over its fields if ``no_values`` is
         set.
         """
-        return self._pages(self.hscan, name, match=match, count=count, no_values=no_values)
+        return self._scan_items(self.hscan, name, match=match, count=count, no_values=no_values)
 
     def sscan_iter(
         self, name: Argument, match: Argument | None = None, count: int | None = None
     ) -> Iterator[V]:
         """Iterate over the members of a set with SSCAN."""
-        return self._pages(self.sscan, name, match=match, count=count)
+        return self._scan_items(self.sscan, name, match=match, count=count)
 
     def zscan_iter(
         self,
@@ -94,4 +94,4 @@ class Iteration(ABC, Generic[V]):
         score_cast_func: Cast = float,
     ) -> Iterator[tuple[V, Any]]:
         """Iterate over the ``(member, score)`` pairs of a sorted set with ZSCAN."""
-        return self._pages(self.zscan, name, match=match, count=count, score_cast_func=score_cast_func)
+        return self._scan_items(self.zscan, name, match=match, count=count, score_cast_func=score_cast_func)

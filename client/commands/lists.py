@@ -6,22 +6,22 @@ from collections.abc import Sequence
 from typing import Any
 
 from pycluster.client.commands import replies
-from pycluster.client.commands.arguments import Some, flags, listed, options
-from pycluster.client.commands.building import blocking, request
+from pycluster.client.commands.arguments import OneOrMany, flags, flatten_args, options
+from pycluster.client.commands.building import blocking_request, request
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
 
 
 def _sort_args(
-    start: int | None, num: int | None, by: Argument | None, get: Some | None, *, desc: bool, alpha: bool
+    start: int | None, num: int | None, by: Argument | None, get: OneOrMany | None, *, desc: bool, alpha: bool
 ) -> tuple[Argument, ...]:
     if (start is None) != (num is None):
         raise UsageError("start and num must be specified together")
     args: tuple[Argument, ...] = () if by is None else ("BY", by)
     if start is not None and num is not None:
         args += ("LIMIT", start, num)
-    for pattern in () if get is None else listed(get):
+    for pattern in () if get is None else flatten_args(get):
         args += ("GET", pattern)
     return args + flags(desc=desc, alpha=alpha)
 
@@ -85,7 +85,7 @@ class ListCommands(CommandSet[V]):
     @command
     def lset(self, name: Argument, index: int, value: Argument) -> Request[bool]:
         """Replace the element at ``index`` and return True. Raises ``ResponseError`` if it does not exist."""
-        return request("LSET", name, index, value, decode=replies.done)
+        return request("LSET", name, index, value, decode=replies.as_bool)
 
     @command
     def linsert(self, name: Argument, where: str, refvalue: Argument, value: Argument) -> Request[int]:
@@ -106,7 +106,7 @@ class ListCommands(CommandSet[V]):
     @command
     def ltrim(self, name: Argument, start: int, end: int) -> Request[bool]:
         """Trim a list to the elements from ``start`` to ``end``, inclusive, and return True."""
-        return request("LTRIM", name, start, end, decode=replies.done)
+        return request("LTRIM", name, start, end, decode=replies.as_bool)
 
     @command
     def lpos(
@@ -149,7 +149,7 @@ class ListCommands(CommandSet[V]):
         return request("LMPOP", num_keys, *args, direction, *options(count=count))
 
     @command
-    def blpop(self, keys: Some, timeout: float | None = 0) -> Request[tuple[V, V] | None]:
+    def blpop(self, keys: OneOrMany, timeout: float | None = 0) -> Request[tuple[V, V] | None]:
         """Pop the first element of the first non-empty list, blocking until one is available.
 
         Waits for up to ``timeout`` seconds (0 waits indefinitely). The client's own timeout is added to that.
@@ -157,12 +157,12 @@ class ListCommands(CommandSet[V]):
         Returns:
             ``(key, element)``, or None on timeout.
         """
-        return blocking("BLPOP", *listed(keys), timeout or 0, decode=replies.as_tuple)
+        return blocking_request("BLPOP", *flatten_args(keys), timeout or 0, decode=replies.as_tuple)
 
     @command
-    def brpop(self, keys: Some, timeout: float | None = 0) -> Request[tuple[V, V] | None]:
+    def brpop(self, keys: OneOrMany, timeout: float | None = 0) -> Request[tuple[V, V] | None]:
         """Like :meth:`blpop`, but pop the last element. Returns ``(key, element)``, or None on timeout."""
-        return blocking("BRPOP", *listed(keys), timeout or 0, decode=replies.as_tuple)
+        return blocking_request("BRPOP", *flatten_args(keys), timeout or 0, decode=replies.as_tuple)
 
     @command
     def blmove(
@@ -174,19 +174,19 @@ class ListCommands(CommandSet[V]):
         dest: str = "RIGHT",
     ) -> Request[V | None]:
         """Like :meth:`lmove`, but block for up to ``timeout`` seconds. Returns None on timeout."""
-        return blocking("BLMOVE", first_list, second_list, src, dest, timeout)
+        return blocking_request("BLMOVE", first_list, second_list, src, dest, timeout)
 
     @command
     def brpoplpush(self, src: Argument, dst: Argument, timeout: float | None = 0) -> Request[V | None]:
         """Like :meth:`rpoplpush`, but block for up to ``timeout`` seconds. Returns None on timeout."""
-        return blocking("BRPOPLPUSH", src, dst, timeout or 0)
+        return blocking_request("BRPOPLPUSH", src, dst, timeout or 0)
 
     @command
     def blmpop(
         self, timeout: float, numkeys: int, *args: Argument, direction: str, count: int | None = 1
     ) -> Request[list[Any] | None]:
         """Like :meth:`lmpop`, but block for up to ``timeout`` seconds. Returns None on timeout."""
-        return blocking("BLMPOP", timeout, numkeys, *args, direction, *options(count=count))
+        return blocking_request("BLMPOP", timeout, numkeys, *args, direction, *options(count=count))
 
     @command
     def sort(
@@ -206,7 +206,7 @@ class ListCommands(CommandSet[V]):
         With ``store``, save the result under that key and return its length instead. With ``groups``, return
         the values of several ``get`` patterns as one tuple per element.
         """
-        size = 0 if get is None else len(listed(get))
+        size = 0 if get is None else len(flatten_args(get))
         if groups and (size < 2 or isinstance(get, (str, bytes))):
             raise UsageError("groups requires at least two patterns in get")
         args = _sort_args(start, num, by, get, desc=desc, alpha=alpha) + options(store=store)

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Generic, Literal, overload
 
-from pycluster.client.commands.arguments import ExpireCondition, Moment, Some, Span
+from pycluster.client.commands.arguments import Duration, ExpireCondition, OneOrMany, Timestamp
 from pycluster.client.commands.replies import Cast
 from pycluster.client.commands.sorted_sets import Keys
 from pycluster.client.commands.streams import Entry
@@ -26,7 +26,7 @@ class _BlockingGenericCommands(Generic[V]):
     def expire(
         self,
         key: Argument,
-        seconds: Span,
+        seconds: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -52,7 +52,7 @@ class _BlockingGenericCommands(Generic[V]):
     def expire(
         self,
         name: Argument,
-        time: Span,
+        time: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -64,7 +64,7 @@ class _BlockingGenericCommands(Generic[V]):
     def pexpire(
         self,
         key: Argument,
-        milliseconds: Span,
+        milliseconds: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -77,7 +77,7 @@ class _BlockingGenericCommands(Generic[V]):
     def pexpire(
         self,
         name: Argument,
-        time: Span,
+        time: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -89,7 +89,7 @@ class _BlockingGenericCommands(Generic[V]):
     def expireat(
         self,
         key: Argument,
-        unix_s: Moment,
+        unix_s: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -102,7 +102,7 @@ class _BlockingGenericCommands(Generic[V]):
     def expireat(
         self,
         name: Argument,
-        when: Moment,
+        when: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -114,7 +114,7 @@ class _BlockingGenericCommands(Generic[V]):
     def pexpireat(
         self,
         key: Argument,
-        unix_ms: Moment,
+        unix_ms: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -127,7 +127,7 @@ class _BlockingGenericCommands(Generic[V]):
     def pexpireat(
         self,
         name: Argument,
-        when: Moment,
+        when: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -228,7 +228,7 @@ class _AsyncGenericCommands(Generic[V]):
     async def expire(
         self,
         key: Argument,
-        seconds: Span,
+        seconds: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -254,7 +254,7 @@ class _AsyncGenericCommands(Generic[V]):
     async def expire(
         self,
         name: Argument,
-        time: Span,
+        time: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -266,7 +266,7 @@ class _AsyncGenericCommands(Generic[V]):
     async def pexpire(
         self,
         key: Argument,
-        milliseconds: Span,
+        milliseconds: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -279,7 +279,7 @@ class _AsyncGenericCommands(Generic[V]):
     async def pexpire(
         self,
         name: Argument,
-        time: Span,
+        time: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -291,7 +291,7 @@ class _AsyncGenericCommands(Generic[V]):
     async def expireat(
         self,
         key: Argument,
-        unix_s: Moment,
+        unix_s: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -304,7 +304,7 @@ class _AsyncGenericCommands(Generic[V]):
     async def expireat(
         self,
         name: Argument,
-        when: Moment,
+        when: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -316,7 +316,7 @@ class _AsyncGenericCommands(Generic[V]):
     async def pexpireat(
         self,
         key: Argument,
-        unix_ms: Moment,
+        unix_ms: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -329,7 +329,7 @@ class _AsyncGenericCommands(Generic[V]):
     async def pexpireat(
         self,
         name: Argument,
-        when: Moment,
+        when: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -430,7 +430,7 @@ class _QueuedGenericCommands(Generic[V]):
     def expire(
         self,
         key: Argument,
-        seconds: Span,
+        seconds: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -456,7 +456,7 @@ class _QueuedGenericCommands(Generic[V]):
     def expire(
         self,
         name: Argument,
-        time: Span,
+        time: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -468,7 +468,7 @@ class _QueuedGenericCommands(Generic[V]):
     def pexpire(
         self,
         key: Argument,
-        milliseconds: Span,
+        milliseconds: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -481,7 +481,7 @@ class _QueuedGenericCommands(Generic[V]):
     def pexpire(
         self,
         name: Argument,
-        time: Span,
+        time: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -493,7 +493,7 @@ class _QueuedGenericCommands(Generic[V]):
     def expireat(
         self,
         key: Argument,
-        unix_s: Moment,
+        unix_s: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -506,7 +506,7 @@ class _QueuedGenericCommands(Generic[V]):
     def expireat(
         self,
         name: Argument,
-        when: Moment,
+        when: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -518,7 +518,7 @@ class _QueuedGenericCommands(Generic[V]):
     def pexpireat(
         self,
         key: Argument,
-        unix_ms: Moment,
+        unix_ms: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -531,7 +531,7 @@ class _QueuedGenericCommands(Generic[V]):
     def pexpireat(
         self,
         name: Argument,
-        when: Moment,
+        when: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -925,7 +925,7 @@ class _BlockingHashCommands(Generic[V]):
         """Set a field only if it does not exist. Returns 1 if the field was set, otherwise 0."""
     def hmset(self, name: Argument, mapping: Mapping[Any, Argument]) -> bool:
         """Set the fields in ``mapping`` and return True. Use :meth:`hset` to get the number of new fields."""
-    def hmget(self, name: Argument, keys: Some, *args: Argument) -> list[V | None]:
+    def hmget(self, name: Argument, keys: OneOrMany, *args: Argument) -> list[V | None]:
         """Return the values of the given fields, with None for each missing field."""
     def hgetall(self, name: Argument) -> dict[V, V]:
         """Return all fields and values of a hash as a dict."""
@@ -972,10 +972,10 @@ class _BlockingHashCommands(Generic[V]):
         self,
         name: Argument,
         *keys: Argument,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         persist: bool = False,
     ) -> list[V | None]:
         """Return the values of the given fields, and set their expiry or remove it (``persist``)."""
@@ -986,10 +986,10 @@ class _BlockingHashCommands(Generic[V]):
         value: Argument | None = None,
         mapping: Mapping[Any, Argument] | None = None,
         items: Iterable[Argument] | None = None,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         data_persist_option: Literal["FNX", "FXX"] | None = None,
         keepttl: bool = False,
     ) -> int:
@@ -1001,7 +1001,7 @@ class _BlockingHashCommands(Generic[V]):
     def hexpire(
         self,
         name: Argument,
-        seconds: Span,
+        seconds: Duration,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -1017,7 +1017,7 @@ class _BlockingHashCommands(Generic[V]):
     def hpexpire(
         self,
         name: Argument,
-        milliseconds: Span,
+        milliseconds: Duration,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -1028,7 +1028,7 @@ class _BlockingHashCommands(Generic[V]):
     def hexpireat(
         self,
         name: Argument,
-        unix_time_seconds: Moment,
+        unix_time_seconds: Timestamp,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -1039,7 +1039,7 @@ class _BlockingHashCommands(Generic[V]):
     def hpexpireat(
         self,
         name: Argument,
-        unix_time_milliseconds: Moment,
+        unix_time_milliseconds: Timestamp,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -1087,7 +1087,7 @@ class _AsyncHashCommands(Generic[V]):
         """Set a field only if it does not exist. Returns 1 if the field was set, otherwise 0."""
     async def hmset(self, name: Argument, mapping: Mapping[Any, Argument]) -> bool:
         """Set the fields in ``mapping`` and return True. Use :meth:`hset` to get the number of new fields."""
-    async def hmget(self, name: Argument, keys: Some, *args: Argument) -> list[V | None]:
+    async def hmget(self, name: Argument, keys: OneOrMany, *args: Argument) -> list[V | None]:
         """Return the values of the given fields, with None for each missing field."""
     async def hgetall(self, name: Argument) -> dict[V, V]:
         """Return all fields and values of a hash as a dict."""
@@ -1134,10 +1134,10 @@ class _AsyncHashCommands(Generic[V]):
         self,
         name: Argument,
         *keys: Argument,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         persist: bool = False,
     ) -> list[V | None]:
         """Return the values of the given fields, and set their expiry or remove it (``persist``)."""
@@ -1148,10 +1148,10 @@ class _AsyncHashCommands(Generic[V]):
         value: Argument | None = None,
         mapping: Mapping[Any, Argument] | None = None,
         items: Iterable[Argument] | None = None,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         data_persist_option: Literal["FNX", "FXX"] | None = None,
         keepttl: bool = False,
     ) -> int:
@@ -1163,7 +1163,7 @@ class _AsyncHashCommands(Generic[V]):
     async def hexpire(
         self,
         name: Argument,
-        seconds: Span,
+        seconds: Duration,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -1179,7 +1179,7 @@ class _AsyncHashCommands(Generic[V]):
     async def hpexpire(
         self,
         name: Argument,
-        milliseconds: Span,
+        milliseconds: Duration,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -1190,7 +1190,7 @@ class _AsyncHashCommands(Generic[V]):
     async def hexpireat(
         self,
         name: Argument,
-        unix_time_seconds: Moment,
+        unix_time_seconds: Timestamp,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -1201,7 +1201,7 @@ class _AsyncHashCommands(Generic[V]):
     async def hpexpireat(
         self,
         name: Argument,
-        unix_time_milliseconds: Moment,
+        unix_time_milliseconds: Timestamp,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -1249,7 +1249,7 @@ class _QueuedHashCommands(Generic[V]):
         """Set a field only if it does not exist. Returns 1 if the field was set, otherwise 0."""
     def hmset(self, name: Argument, mapping: Mapping[Any, Argument]) -> Queued[bool]:
         """Set the fields in ``mapping`` and return True. Use :meth:`hset` to get the number of new fields."""
-    def hmget(self, name: Argument, keys: Some, *args: Argument) -> Queued[list[V | None]]:
+    def hmget(self, name: Argument, keys: OneOrMany, *args: Argument) -> Queued[list[V | None]]:
         """Return the values of the given fields, with None for each missing field."""
     def hgetall(self, name: Argument) -> Queued[dict[V, V]]:
         """Return all fields and values of a hash as a dict."""
@@ -1296,10 +1296,10 @@ class _QueuedHashCommands(Generic[V]):
         self,
         name: Argument,
         *keys: Argument,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         persist: bool = False,
     ) -> Queued[list[V | None]]:
         """Return the values of the given fields, and set their expiry or remove it (``persist``)."""
@@ -1310,10 +1310,10 @@ class _QueuedHashCommands(Generic[V]):
         value: Argument | None = None,
         mapping: Mapping[Any, Argument] | None = None,
         items: Iterable[Argument] | None = None,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         data_persist_option: Literal["FNX", "FXX"] | None = None,
         keepttl: bool = False,
     ) -> Queued[int]:
@@ -1325,7 +1325,7 @@ class _QueuedHashCommands(Generic[V]):
     def hexpire(
         self,
         name: Argument,
-        seconds: Span,
+        seconds: Duration,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -1341,7 +1341,7 @@ class _QueuedHashCommands(Generic[V]):
     def hpexpire(
         self,
         name: Argument,
-        milliseconds: Span,
+        milliseconds: Duration,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -1352,7 +1352,7 @@ class _QueuedHashCommands(Generic[V]):
     def hexpireat(
         self,
         name: Argument,
-        unix_time_seconds: Moment,
+        unix_time_seconds: Timestamp,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -1363,7 +1363,7 @@ class _QueuedHashCommands(Generic[V]):
     def hpexpireat(
         self,
         name: Argument,
-        unix_time_milliseconds: Moment,
+        unix_time_milliseconds: Timestamp,
         *fields: Argument,
         nx: bool = False,
         xx: bool = False,
@@ -1460,7 +1460,7 @@ class _BlockingListCommands(Generic[V]):
         self, num_keys: int, *args: Argument, direction: str, count: int | None = 1
     ) -> list[Any] | None:
         """Pop up to ``count`` elements from the first non-empty list. Returns ``[key, elements]`` or None."""
-    def blpop(self, keys: Some, timeout: float | None = 0) -> tuple[V, V] | None:
+    def blpop(self, keys: OneOrMany, timeout: float | None = 0) -> tuple[V, V] | None:
         """Pop the first element of the first non-empty list, blocking until one is available.
 
         Waits for up to ``timeout`` seconds (0 waits indefinitely). The client's own timeout is added to that.
@@ -1468,7 +1468,7 @@ class _BlockingListCommands(Generic[V]):
         Returns:
             ``(key, element)``, or None on timeout.
         """
-    def brpop(self, keys: Some, timeout: float | None = 0) -> tuple[V, V] | None:
+    def brpop(self, keys: OneOrMany, timeout: float | None = 0) -> tuple[V, V] | None:
         """Like :meth:`blpop`, but pop the last element. Returns ``(key, element)``, or None on timeout."""
     def blmove(
         self,
@@ -1583,7 +1583,7 @@ class _AsyncListCommands(Generic[V]):
         self, num_keys: int, *args: Argument, direction: str, count: int | None = 1
     ) -> list[Any] | None:
         """Pop up to ``count`` elements from the first non-empty list. Returns ``[key, elements]`` or None."""
-    async def blpop(self, keys: Some, timeout: float | None = 0) -> tuple[V, V] | None:
+    async def blpop(self, keys: OneOrMany, timeout: float | None = 0) -> tuple[V, V] | None:
         """Pop the first element of the first non-empty list, blocking until one is available.
 
         Waits for up to ``timeout`` seconds (0 waits indefinitely). The client's own timeout is added to that.
@@ -1591,7 +1591,7 @@ class _AsyncListCommands(Generic[V]):
         Returns:
             ``(key, element)``, or None on timeout.
         """
-    async def brpop(self, keys: Some, timeout: float | None = 0) -> tuple[V, V] | None:
+    async def brpop(self, keys: OneOrMany, timeout: float | None = 0) -> tuple[V, V] | None:
         """Like :meth:`blpop`, but pop the last element. Returns ``(key, element)``, or None on timeout."""
     async def blmove(
         self,
@@ -1706,7 +1706,7 @@ class _QueuedListCommands(Generic[V]):
         self, num_keys: int, *args: Argument, direction: str, count: int | None = 1
     ) -> Queued[list[Any] | None]:
         """Pop up to ``count`` elements from the first non-empty list. Returns ``[key, elements]`` or None."""
-    def blpop(self, keys: Some, timeout: float | None = 0) -> Queued[tuple[V, V] | None]:
+    def blpop(self, keys: OneOrMany, timeout: float | None = 0) -> Queued[tuple[V, V] | None]:
         """Pop the first element of the first non-empty list, blocking until one is available.
 
         Waits for up to ``timeout`` seconds (0 waits indefinitely). The client's own timeout is added to that.
@@ -1714,7 +1714,7 @@ class _QueuedListCommands(Generic[V]):
         Returns:
             ``(key, element)``, or None on timeout.
         """
-    def brpop(self, keys: Some, timeout: float | None = 0) -> Queued[tuple[V, V] | None]:
+    def brpop(self, keys: OneOrMany, timeout: float | None = 0) -> Queued[tuple[V, V] | None]:
         """Like :meth:`blpop`, but pop the last element. Returns ``(key, element)``, or None on timeout."""
     def blmove(
         self,
@@ -2038,7 +2038,7 @@ class _BlockingSetCommands(Generic[V]):
         """Return all members of a set."""
     def sismember(self, name: Argument, value: Argument) -> int:
         """Return 1 if ``value`` is a member of the set, otherwise 0."""
-    def smismember(self, name: Argument, values: Some, *args: Argument) -> list[int]:
+    def smismember(self, name: Argument, values: OneOrMany, *args: Argument) -> list[int]:
         """Return a list with 1 for each value that is a member of the set and 0 for each that is not."""
     def smove(self, src: Argument, dst: Argument, value: Argument) -> bool:
         """Move a member from ``src`` to ``dst``. Returns False if it is not a member of ``src``."""
@@ -2051,17 +2051,17 @@ class _BlockingSetCommands(Generic[V]):
 
         If ``number`` is negative, the list may contain duplicates.
         """
-    def sdiff(self, keys: Some, *args: Argument) -> set[V]:
+    def sdiff(self, keys: OneOrMany, *args: Argument) -> set[V]:
         """Return the members of the first set that are in none of the other sets."""
-    def sinter(self, keys: Some, *args: Argument) -> set[V]:
+    def sinter(self, keys: OneOrMany, *args: Argument) -> set[V]:
         """Return the intersection of the sets."""
-    def sunion(self, keys: Some, *args: Argument) -> set[V]:
+    def sunion(self, keys: OneOrMany, *args: Argument) -> set[V]:
         """Return the union of the sets."""
-    def sdiffstore(self, dest: Argument, keys: Some, *args: Argument) -> int:
+    def sdiffstore(self, dest: Argument, keys: OneOrMany, *args: Argument) -> int:
         """Store the result of :meth:`sdiff` in ``dest`` and return its size."""
-    def sinterstore(self, dest: Argument, keys: Some, *args: Argument) -> int:
+    def sinterstore(self, dest: Argument, keys: OneOrMany, *args: Argument) -> int:
         """Store the intersection of the sets in ``dest`` and return its size."""
-    def sunionstore(self, dest: Argument, keys: Some, *args: Argument) -> int:
+    def sunionstore(self, dest: Argument, keys: OneOrMany, *args: Argument) -> int:
         """Store the union of the sets in ``dest`` and return its size."""
     def sintercard(self, numkeys: int, keys: Sequence[Argument], limit: int = 0) -> int:
         """Return the size of the intersection of the sets. Counting stops at ``limit`` unless it is 0."""
@@ -2081,7 +2081,7 @@ class _AsyncSetCommands(Generic[V]):
         """Return all members of a set."""
     async def sismember(self, name: Argument, value: Argument) -> int:
         """Return 1 if ``value`` is a member of the set, otherwise 0."""
-    async def smismember(self, name: Argument, values: Some, *args: Argument) -> list[int]:
+    async def smismember(self, name: Argument, values: OneOrMany, *args: Argument) -> list[int]:
         """Return a list with 1 for each value that is a member of the set and 0 for each that is not."""
     async def smove(self, src: Argument, dst: Argument, value: Argument) -> bool:
         """Move a member from ``src`` to ``dst``. Returns False if it is not a member of ``src``."""
@@ -2094,17 +2094,17 @@ class _AsyncSetCommands(Generic[V]):
 
         If ``number`` is negative, the list may contain duplicates.
         """
-    async def sdiff(self, keys: Some, *args: Argument) -> set[V]:
+    async def sdiff(self, keys: OneOrMany, *args: Argument) -> set[V]:
         """Return the members of the first set that are in none of the other sets."""
-    async def sinter(self, keys: Some, *args: Argument) -> set[V]:
+    async def sinter(self, keys: OneOrMany, *args: Argument) -> set[V]:
         """Return the intersection of the sets."""
-    async def sunion(self, keys: Some, *args: Argument) -> set[V]:
+    async def sunion(self, keys: OneOrMany, *args: Argument) -> set[V]:
         """Return the union of the sets."""
-    async def sdiffstore(self, dest: Argument, keys: Some, *args: Argument) -> int:
+    async def sdiffstore(self, dest: Argument, keys: OneOrMany, *args: Argument) -> int:
         """Store the result of :meth:`sdiff` in ``dest`` and return its size."""
-    async def sinterstore(self, dest: Argument, keys: Some, *args: Argument) -> int:
+    async def sinterstore(self, dest: Argument, keys: OneOrMany, *args: Argument) -> int:
         """Store the intersection of the sets in ``dest`` and return its size."""
-    async def sunionstore(self, dest: Argument, keys: Some, *args: Argument) -> int:
+    async def sunionstore(self, dest: Argument, keys: OneOrMany, *args: Argument) -> int:
         """Store the union of the sets in ``dest`` and return its size."""
     async def sintercard(self, numkeys: int, keys: Sequence[Argument], limit: int = 0) -> int:
         """Return the size of the intersection of the sets. Counting stops at ``limit`` unless it is 0."""
@@ -2124,7 +2124,7 @@ class _QueuedSetCommands(Generic[V]):
         """Return all members of a set."""
     def sismember(self, name: Argument, value: Argument) -> Queued[int]:
         """Return 1 if ``value`` is a member of the set, otherwise 0."""
-    def smismember(self, name: Argument, values: Some, *args: Argument) -> Queued[list[int]]:
+    def smismember(self, name: Argument, values: OneOrMany, *args: Argument) -> Queued[list[int]]:
         """Return a list with 1 for each value that is a member of the set and 0 for each that is not."""
     def smove(self, src: Argument, dst: Argument, value: Argument) -> Queued[bool]:
         """Move a member from ``src`` to ``dst``. Returns False if it is not a member of ``src``."""
@@ -2137,17 +2137,17 @@ class _QueuedSetCommands(Generic[V]):
 
         If ``number`` is negative, the list may contain duplicates.
         """
-    def sdiff(self, keys: Some, *args: Argument) -> Queued[set[V]]:
+    def sdiff(self, keys: OneOrMany, *args: Argument) -> Queued[set[V]]:
         """Return the members of the first set that are in none of the other sets."""
-    def sinter(self, keys: Some, *args: Argument) -> Queued[set[V]]:
+    def sinter(self, keys: OneOrMany, *args: Argument) -> Queued[set[V]]:
         """Return the intersection of the sets."""
-    def sunion(self, keys: Some, *args: Argument) -> Queued[set[V]]:
+    def sunion(self, keys: OneOrMany, *args: Argument) -> Queued[set[V]]:
         """Return the union of the sets."""
-    def sdiffstore(self, dest: Argument, keys: Some, *args: Argument) -> Queued[int]:
+    def sdiffstore(self, dest: Argument, keys: OneOrMany, *args: Argument) -> Queued[int]:
         """Store the result of :meth:`sdiff` in ``dest`` and return its size."""
-    def sinterstore(self, dest: Argument, keys: Some, *args: Argument) -> Queued[int]:
+    def sinterstore(self, dest: Argument, keys: OneOrMany, *args: Argument) -> Queued[int]:
         """Store the intersection of the sets in ``dest`` and return its size."""
-    def sunionstore(self, dest: Argument, keys: Some, *args: Argument) -> Queued[int]:
+    def sunionstore(self, dest: Argument, keys: OneOrMany, *args: Argument) -> Queued[int]:
         """Store the union of the sets in ``dest`` and return its size."""
     def sintercard(self, numkeys: int, keys: Sequence[Argument], limit: int = 0) -> Queued[int]:
         """Return the size of the intersection of the sets. Counting stops at ``limit`` unless it is 0."""
@@ -2290,7 +2290,7 @@ class _BlockingSortedSetCommands(Generic[V]):
         """Remove up to ``count`` (default 1) lowest-scoring members and return ``(member, score)`` pairs."""
     def zpopmax(self, name: Argument, count: int | None = None) -> list[tuple[V, float]]:
         """Remove up to ``count`` (default 1) highest-scoring members and return ``(member, score)`` pairs."""
-    def bzpopmin(self, keys: Some, timeout: float = 0) -> tuple[V, V, float] | None:
+    def bzpopmin(self, keys: OneOrMany, timeout: float = 0) -> tuple[V, V, float] | None:
         """Pop the lowest-scoring member of the first non-empty sorted set, blocking until one is available.
 
         Waits for up to ``timeout`` seconds (0 waits indefinitely).
@@ -2298,7 +2298,7 @@ class _BlockingSortedSetCommands(Generic[V]):
         Returns:
             ``(key, member, score)``, or None on timeout.
         """
-    def bzpopmax(self, keys: Some, timeout: float = 0) -> tuple[V, V, float] | None:
+    def bzpopmax(self, keys: OneOrMany, timeout: float = 0) -> tuple[V, V, float] | None:
         """Like :meth:`bzpopmin`, but pop the highest-scoring member. Returns None on timeout."""
     def zmpop(
         self, num_keys: int, keys: Sequence[Argument], min: bool = False, max: bool = False, count: int = 1
@@ -2493,7 +2493,7 @@ class _AsyncSortedSetCommands(Generic[V]):
         """Remove up to ``count`` (default 1) lowest-scoring members and return ``(member, score)`` pairs."""
     async def zpopmax(self, name: Argument, count: int | None = None) -> list[tuple[V, float]]:
         """Remove up to ``count`` (default 1) highest-scoring members and return ``(member, score)`` pairs."""
-    async def bzpopmin(self, keys: Some, timeout: float = 0) -> tuple[V, V, float] | None:
+    async def bzpopmin(self, keys: OneOrMany, timeout: float = 0) -> tuple[V, V, float] | None:
         """Pop the lowest-scoring member of the first non-empty sorted set, blocking until one is available.
 
         Waits for up to ``timeout`` seconds (0 waits indefinitely).
@@ -2501,7 +2501,7 @@ class _AsyncSortedSetCommands(Generic[V]):
         Returns:
             ``(key, member, score)``, or None on timeout.
         """
-    async def bzpopmax(self, keys: Some, timeout: float = 0) -> tuple[V, V, float] | None:
+    async def bzpopmax(self, keys: OneOrMany, timeout: float = 0) -> tuple[V, V, float] | None:
         """Like :meth:`bzpopmin`, but pop the highest-scoring member. Returns None on timeout."""
     async def zmpop(
         self, num_keys: int, keys: Sequence[Argument], min: bool = False, max: bool = False, count: int = 1
@@ -2696,7 +2696,7 @@ class _QueuedSortedSetCommands(Generic[V]):
         """Remove up to ``count`` (default 1) lowest-scoring members and return ``(member, score)`` pairs."""
     def zpopmax(self, name: Argument, count: int | None = None) -> Queued[list[tuple[V, float]]]:
         """Remove up to ``count`` (default 1) highest-scoring members and return ``(member, score)`` pairs."""
-    def bzpopmin(self, keys: Some, timeout: float = 0) -> Queued[tuple[V, V, float] | None]:
+    def bzpopmin(self, keys: OneOrMany, timeout: float = 0) -> Queued[tuple[V, V, float] | None]:
         """Pop the lowest-scoring member of the first non-empty sorted set, blocking until one is available.
 
         Waits for up to ``timeout`` seconds (0 waits indefinitely).
@@ -2704,7 +2704,7 @@ class _QueuedSortedSetCommands(Generic[V]):
         Returns:
             ``(key, member, score)``, or None on timeout.
         """
-    def bzpopmax(self, keys: Some, timeout: float = 0) -> Queued[tuple[V, V, float] | None]:
+    def bzpopmax(self, keys: OneOrMany, timeout: float = 0) -> Queued[tuple[V, V, float] | None]:
         """Like :meth:`bzpopmin`, but pop the highest-scoring member. Returns None on timeout."""
     def zmpop(
         self, num_keys: int, keys: Sequence[Argument], min: bool = False, max: bool = False, count: int = 1
@@ -3234,14 +3234,14 @@ class _BlockingStringCommands(Generic[V]):
         self,
         key: Argument,
         value: Argument,
-        ex: Span | None = ...,
-        px: Span | None = ...,
+        ex: Duration | None = ...,
+        px: Duration | None = ...,
         nx: bool = ...,
         xx: bool = ...,
         keepttl: bool = ...,
         get: Literal[False] = ...,
-        exat: Moment | None = ...,
-        pxat: Moment | None = ...,
+        exat: Timestamp | None = ...,
+        pxat: Timestamp | None = ...,
         ifeq: Argument | None = ...,
         ifne: Argument | None = ...,
         ifdeq: str | bytes | None = ...,
@@ -3275,15 +3275,15 @@ class _BlockingStringCommands(Generic[V]):
         self,
         key: Argument,
         value: Argument,
-        ex: Span | None = ...,
-        px: Span | None = ...,
+        ex: Duration | None = ...,
+        px: Duration | None = ...,
         nx: bool = ...,
         xx: bool = ...,
         keepttl: bool = ...,
         *,
         get: Literal[True],
-        exat: Moment | None = ...,
-        pxat: Moment | None = ...,
+        exat: Timestamp | None = ...,
+        pxat: Timestamp | None = ...,
         ifeq: Argument | None = ...,
         ifne: Argument | None = ...,
         ifdeq: str | bytes | None = ...,
@@ -3294,14 +3294,14 @@ class _BlockingStringCommands(Generic[V]):
         self,
         name: Argument,
         value: Argument,
-        ex: Span | None = ...,
-        px: Span | None = ...,
+        ex: Duration | None = ...,
+        px: Duration | None = ...,
         nx: bool = ...,
         xx: bool = ...,
         keepttl: bool = ...,
         get: Literal[False] = ...,
-        exat: Moment | None = ...,
-        pxat: Moment | None = ...,
+        exat: Timestamp | None = ...,
+        pxat: Timestamp | None = ...,
         ifeq: Argument | None = ...,
         ifne: Argument | None = ...,
         ifdeq: str | bytes | None = ...,
@@ -3312,15 +3312,15 @@ class _BlockingStringCommands(Generic[V]):
         self,
         name: Argument,
         value: Argument,
-        ex: Span | None = ...,
-        px: Span | None = ...,
+        ex: Duration | None = ...,
+        px: Duration | None = ...,
         nx: bool = ...,
         xx: bool = ...,
         keepttl: bool = ...,
         *,
         get: Literal[True],
-        exat: Moment | None = ...,
-        pxat: Moment | None = ...,
+        exat: Timestamp | None = ...,
+        pxat: Timestamp | None = ...,
         ifeq: Argument | None = ...,
         ifne: Argument | None = ...,
         ifdeq: str | bytes | None = ...,
@@ -3331,10 +3331,10 @@ class _BlockingStringCommands(Generic[V]):
         key: Argument,
         value: Argument,
         *,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         keepttl: bool = False,
         nx: bool = False,
         xx: bool = False,
@@ -3350,10 +3350,10 @@ class _BlockingStringCommands(Generic[V]):
         expected: Argument,
         value: Argument,
         *,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         keepttl: bool = False,
     ) -> bool:
         """Atomically set a key only if its current value equals ``expected`` (SET with IFEQ).
@@ -3384,15 +3384,15 @@ class _BlockingStringCommands(Generic[V]):
         :meth:`set` and :meth:`delex` accept the digest as ``ifdeq`` or ``ifdne``.
         """
     @overload
-    def setex(self, key: Argument, time: Span, value: Argument) -> bool:
+    def setex(self, key: Argument, time: Duration, value: Argument) -> bool:
         """Set a key with a time to live of ``time`` seconds, and return True."""
     @overload
-    def setex(self, name: Argument, time: Span, value: Argument) -> bool: ...
+    def setex(self, name: Argument, time: Duration, value: Argument) -> bool: ...
     @overload
-    def psetex(self, key: Argument, time_ms: Span, value: Argument) -> bool:
+    def psetex(self, key: Argument, time_ms: Duration, value: Argument) -> bool:
         """Set a key with a time to live of ``time_ms`` milliseconds, and return True."""
     @overload
-    def psetex(self, name: Argument, time_ms: Span, value: Argument) -> bool: ...
+    def psetex(self, name: Argument, time_ms: Duration, value: Argument) -> bool: ...
     @overload
     def setnx(self, key: Argument, value: Argument) -> bool:
         """Set a key only if it does not exist. Returns True if it was set."""
@@ -3412,10 +3412,10 @@ class _BlockingStringCommands(Generic[V]):
     def getex(
         self,
         key: Argument,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         persist: bool = False,
     ) -> V | None:
         """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
@@ -3423,13 +3423,13 @@ class _BlockingStringCommands(Generic[V]):
     def getex(
         self,
         name: Argument,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         persist: bool = False,
     ) -> V | None: ...
-    def mget(self, keys: Some, *args: Argument) -> list[V | None]:
+    def mget(self, keys: OneOrMany, *args: Argument) -> list[V | None]:
         """Return the values of the keys in the order given, with None for each missing key.
 
         Sends one MGET per hash slot, to all nodes concurrently, so the read is not atomic across slots.
@@ -3443,7 +3443,7 @@ class _BlockingStringCommands(Generic[V]):
         """
     @overload
     def mset(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> None: ...
-    def mget_nonatomic(self, keys: Some, *args: Argument) -> list[V | None]:
+    def mget_nonatomic(self, keys: OneOrMany, *args: Argument) -> list[V | None]:
         """Return the values of the keys in the order given. This is an alias of :meth:`mget`."""
     def mset_nonatomic(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> list[bool]:
         """Set multiple keys like :meth:`mset`. Returns a list with True for each MSET that was sent."""
@@ -3453,10 +3453,10 @@ class _BlockingStringCommands(Generic[V]):
         self,
         mapping: Mapping[str, Argument] | Mapping[bytes, Argument],
         data_persist_option: str | None = None,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         keepttl: bool = False,
     ) -> int:
         """Set multiple keys in one slot together with their expiry. Returns 1 if they were set, otherwise 0.
@@ -3576,14 +3576,14 @@ class _AsyncStringCommands(Generic[V]):
         self,
         key: Argument,
         value: Argument,
-        ex: Span | None = ...,
-        px: Span | None = ...,
+        ex: Duration | None = ...,
+        px: Duration | None = ...,
         nx: bool = ...,
         xx: bool = ...,
         keepttl: bool = ...,
         get: Literal[False] = ...,
-        exat: Moment | None = ...,
-        pxat: Moment | None = ...,
+        exat: Timestamp | None = ...,
+        pxat: Timestamp | None = ...,
         ifeq: Argument | None = ...,
         ifne: Argument | None = ...,
         ifdeq: str | bytes | None = ...,
@@ -3617,15 +3617,15 @@ class _AsyncStringCommands(Generic[V]):
         self,
         key: Argument,
         value: Argument,
-        ex: Span | None = ...,
-        px: Span | None = ...,
+        ex: Duration | None = ...,
+        px: Duration | None = ...,
         nx: bool = ...,
         xx: bool = ...,
         keepttl: bool = ...,
         *,
         get: Literal[True],
-        exat: Moment | None = ...,
-        pxat: Moment | None = ...,
+        exat: Timestamp | None = ...,
+        pxat: Timestamp | None = ...,
         ifeq: Argument | None = ...,
         ifne: Argument | None = ...,
         ifdeq: str | bytes | None = ...,
@@ -3636,14 +3636,14 @@ class _AsyncStringCommands(Generic[V]):
         self,
         name: Argument,
         value: Argument,
-        ex: Span | None = ...,
-        px: Span | None = ...,
+        ex: Duration | None = ...,
+        px: Duration | None = ...,
         nx: bool = ...,
         xx: bool = ...,
         keepttl: bool = ...,
         get: Literal[False] = ...,
-        exat: Moment | None = ...,
-        pxat: Moment | None = ...,
+        exat: Timestamp | None = ...,
+        pxat: Timestamp | None = ...,
         ifeq: Argument | None = ...,
         ifne: Argument | None = ...,
         ifdeq: str | bytes | None = ...,
@@ -3654,15 +3654,15 @@ class _AsyncStringCommands(Generic[V]):
         self,
         name: Argument,
         value: Argument,
-        ex: Span | None = ...,
-        px: Span | None = ...,
+        ex: Duration | None = ...,
+        px: Duration | None = ...,
         nx: bool = ...,
         xx: bool = ...,
         keepttl: bool = ...,
         *,
         get: Literal[True],
-        exat: Moment | None = ...,
-        pxat: Moment | None = ...,
+        exat: Timestamp | None = ...,
+        pxat: Timestamp | None = ...,
         ifeq: Argument | None = ...,
         ifne: Argument | None = ...,
         ifdeq: str | bytes | None = ...,
@@ -3673,10 +3673,10 @@ class _AsyncStringCommands(Generic[V]):
         key: Argument,
         value: Argument,
         *,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         keepttl: bool = False,
         nx: bool = False,
         xx: bool = False,
@@ -3692,10 +3692,10 @@ class _AsyncStringCommands(Generic[V]):
         expected: Argument,
         value: Argument,
         *,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         keepttl: bool = False,
     ) -> bool:
         """Atomically set a key only if its current value equals ``expected`` (SET with IFEQ).
@@ -3726,15 +3726,15 @@ class _AsyncStringCommands(Generic[V]):
         :meth:`set` and :meth:`delex` accept the digest as ``ifdeq`` or ``ifdne``.
         """
     @overload
-    async def setex(self, key: Argument, time: Span, value: Argument) -> bool:
+    async def setex(self, key: Argument, time: Duration, value: Argument) -> bool:
         """Set a key with a time to live of ``time`` seconds, and return True."""
     @overload
-    async def setex(self, name: Argument, time: Span, value: Argument) -> bool: ...
+    async def setex(self, name: Argument, time: Duration, value: Argument) -> bool: ...
     @overload
-    async def psetex(self, key: Argument, time_ms: Span, value: Argument) -> bool:
+    async def psetex(self, key: Argument, time_ms: Duration, value: Argument) -> bool:
         """Set a key with a time to live of ``time_ms`` milliseconds, and return True."""
     @overload
-    async def psetex(self, name: Argument, time_ms: Span, value: Argument) -> bool: ...
+    async def psetex(self, name: Argument, time_ms: Duration, value: Argument) -> bool: ...
     @overload
     async def setnx(self, key: Argument, value: Argument) -> bool:
         """Set a key only if it does not exist. Returns True if it was set."""
@@ -3754,10 +3754,10 @@ class _AsyncStringCommands(Generic[V]):
     async def getex(
         self,
         key: Argument,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         persist: bool = False,
     ) -> V | None:
         """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
@@ -3765,13 +3765,13 @@ class _AsyncStringCommands(Generic[V]):
     async def getex(
         self,
         name: Argument,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         persist: bool = False,
     ) -> V | None: ...
-    async def mget(self, keys: Some, *args: Argument) -> list[V | None]:
+    async def mget(self, keys: OneOrMany, *args: Argument) -> list[V | None]:
         """Return the values of the keys in the order given, with None for each missing key.
 
         Sends one MGET per hash slot, to all nodes concurrently, so the read is not atomic across slots.
@@ -3785,7 +3785,7 @@ class _AsyncStringCommands(Generic[V]):
         """
     @overload
     async def mset(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> None: ...
-    async def mget_nonatomic(self, keys: Some, *args: Argument) -> list[V | None]:
+    async def mget_nonatomic(self, keys: OneOrMany, *args: Argument) -> list[V | None]:
         """Return the values of the keys in the order given. This is an alias of :meth:`mget`."""
     async def mset_nonatomic(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> list[bool]:
         """Set multiple keys like :meth:`mset`. Returns a list with True for each MSET that was sent."""
@@ -3795,10 +3795,10 @@ class _AsyncStringCommands(Generic[V]):
         self,
         mapping: Mapping[str, Argument] | Mapping[bytes, Argument],
         data_persist_option: str | None = None,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         keepttl: bool = False,
     ) -> int:
         """Set multiple keys in one slot together with their expiry. Returns 1 if they were set, otherwise 0.
@@ -3918,14 +3918,14 @@ class _QueuedStringCommands(Generic[V]):
         self,
         key: Argument,
         value: Argument,
-        ex: Span | None = ...,
-        px: Span | None = ...,
+        ex: Duration | None = ...,
+        px: Duration | None = ...,
         nx: bool = ...,
         xx: bool = ...,
         keepttl: bool = ...,
         get: Literal[False] = ...,
-        exat: Moment | None = ...,
-        pxat: Moment | None = ...,
+        exat: Timestamp | None = ...,
+        pxat: Timestamp | None = ...,
         ifeq: Argument | None = ...,
         ifne: Argument | None = ...,
         ifdeq: str | bytes | None = ...,
@@ -3959,15 +3959,15 @@ class _QueuedStringCommands(Generic[V]):
         self,
         key: Argument,
         value: Argument,
-        ex: Span | None = ...,
-        px: Span | None = ...,
+        ex: Duration | None = ...,
+        px: Duration | None = ...,
         nx: bool = ...,
         xx: bool = ...,
         keepttl: bool = ...,
         *,
         get: Literal[True],
-        exat: Moment | None = ...,
-        pxat: Moment | None = ...,
+        exat: Timestamp | None = ...,
+        pxat: Timestamp | None = ...,
         ifeq: Argument | None = ...,
         ifne: Argument | None = ...,
         ifdeq: str | bytes | None = ...,
@@ -3978,14 +3978,14 @@ class _QueuedStringCommands(Generic[V]):
         self,
         name: Argument,
         value: Argument,
-        ex: Span | None = ...,
-        px: Span | None = ...,
+        ex: Duration | None = ...,
+        px: Duration | None = ...,
         nx: bool = ...,
         xx: bool = ...,
         keepttl: bool = ...,
         get: Literal[False] = ...,
-        exat: Moment | None = ...,
-        pxat: Moment | None = ...,
+        exat: Timestamp | None = ...,
+        pxat: Timestamp | None = ...,
         ifeq: Argument | None = ...,
         ifne: Argument | None = ...,
         ifdeq: str | bytes | None = ...,
@@ -3996,15 +3996,15 @@ class _QueuedStringCommands(Generic[V]):
         self,
         name: Argument,
         value: Argument,
-        ex: Span | None = ...,
-        px: Span | None = ...,
+        ex: Duration | None = ...,
+        px: Duration | None = ...,
         nx: bool = ...,
         xx: bool = ...,
         keepttl: bool = ...,
         *,
         get: Literal[True],
-        exat: Moment | None = ...,
-        pxat: Moment | None = ...,
+        exat: Timestamp | None = ...,
+        pxat: Timestamp | None = ...,
         ifeq: Argument | None = ...,
         ifne: Argument | None = ...,
         ifdeq: str | bytes | None = ...,
@@ -4015,10 +4015,10 @@ class _QueuedStringCommands(Generic[V]):
         key: Argument,
         value: Argument,
         *,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         keepttl: bool = False,
         nx: bool = False,
         xx: bool = False,
@@ -4034,10 +4034,10 @@ class _QueuedStringCommands(Generic[V]):
         expected: Argument,
         value: Argument,
         *,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         keepttl: bool = False,
     ) -> Queued[bool]:
         """Atomically set a key only if its current value equals ``expected`` (SET with IFEQ).
@@ -4068,15 +4068,15 @@ class _QueuedStringCommands(Generic[V]):
         :meth:`set` and :meth:`delex` accept the digest as ``ifdeq`` or ``ifdne``.
         """
     @overload
-    def setex(self, key: Argument, time: Span, value: Argument) -> Queued[bool]:
+    def setex(self, key: Argument, time: Duration, value: Argument) -> Queued[bool]:
         """Set a key with a time to live of ``time`` seconds, and return True."""
     @overload
-    def setex(self, name: Argument, time: Span, value: Argument) -> Queued[bool]: ...
+    def setex(self, name: Argument, time: Duration, value: Argument) -> Queued[bool]: ...
     @overload
-    def psetex(self, key: Argument, time_ms: Span, value: Argument) -> Queued[bool]:
+    def psetex(self, key: Argument, time_ms: Duration, value: Argument) -> Queued[bool]:
         """Set a key with a time to live of ``time_ms`` milliseconds, and return True."""
     @overload
-    def psetex(self, name: Argument, time_ms: Span, value: Argument) -> Queued[bool]: ...
+    def psetex(self, name: Argument, time_ms: Duration, value: Argument) -> Queued[bool]: ...
     @overload
     def setnx(self, key: Argument, value: Argument) -> Queued[bool]:
         """Set a key only if it does not exist. Returns True if it was set."""
@@ -4096,10 +4096,10 @@ class _QueuedStringCommands(Generic[V]):
     def getex(
         self,
         key: Argument,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         persist: bool = False,
     ) -> Queued[V | None]:
         """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
@@ -4107,13 +4107,13 @@ class _QueuedStringCommands(Generic[V]):
     def getex(
         self,
         name: Argument,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         persist: bool = False,
     ) -> Queued[V | None]: ...
-    def mget(self, keys: Some, *args: Argument) -> Queued[list[V | None]]:
+    def mget(self, keys: OneOrMany, *args: Argument) -> Queued[list[V | None]]:
         """Return the values of the keys in the order given, with None for each missing key.
 
         Sends one MGET per hash slot, to all nodes concurrently, so the read is not atomic across slots.
@@ -4127,7 +4127,7 @@ class _QueuedStringCommands(Generic[V]):
         """
     @overload
     def mset(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> Queued[None]: ...
-    def mget_nonatomic(self, keys: Some, *args: Argument) -> Queued[list[V | None]]:
+    def mget_nonatomic(self, keys: OneOrMany, *args: Argument) -> Queued[list[V | None]]:
         """Return the values of the keys in the order given. This is an alias of :meth:`mget`."""
     def mset_nonatomic(
         self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]
@@ -4139,10 +4139,10 @@ class _QueuedStringCommands(Generic[V]):
         self,
         mapping: Mapping[str, Argument] | Mapping[bytes, Argument],
         data_persist_option: str | None = None,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         keepttl: bool = False,
     ) -> Queued[int]:
         """Set multiple keys in one slot together with their expiry. Returns 1 if they were set, otherwise 0.

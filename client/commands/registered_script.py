@@ -7,8 +7,8 @@ from typing import Any
 
 import attrs
 
-from pycluster.client.commands.scripts import by_digest
-from pycluster.client.protocol.request import Target
+from pycluster.client.commands.scripts import script_request
+from pycluster.client.protocol.request import OperationRunner
 from pycluster.client.protocol.resp import Argument
 
 
@@ -21,11 +21,14 @@ class Script:
         script: The Lua source.
     """
 
-    client: Target
+    client: OperationRunner
     script: str | bytes
 
     def __call__(
-        self, keys: Sequence[Argument] = (), args: Sequence[Argument] = (), client: Target | None = None
+        self,
+        keys: Sequence[Argument] = (),
+        args: Sequence[Argument] = (),
+        client: OperationRunner | None = None,
     ) -> Any:
         """Run the script and return its result. All keys must be in one slot.
 
@@ -35,4 +38,4 @@ class Script:
             client: A client or pipeline to use instead of the default client.
         """
         # Compare with None, because an empty pipeline is falsy.
-        return (self.client if client is None else client).run(by_digest(self.script, keys, args))
+        return (self.client if client is None else client).run(script_request(self.script, keys, args))

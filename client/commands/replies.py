@@ -9,19 +9,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
-Answered: TypeAlias = Sequence[tuple[Sequence[int], Any]]
+PartReplies: TypeAlias = Sequence[tuple[Sequence[int], Any]]
 """For each part of a split command, the indexes of its items and its reply."""
 
 Cast: TypeAlias = Callable[[Any], Any]
 """Converts a score to the caller's type: either ``float``, or a function that takes the score as text."""
 
 
-def done(reply: Any) -> bool:
+def as_bool(reply: Any) -> bool:
     """Return True for an OK or 1 reply, and False for null or 0 (a condition was not met)."""
     return bool(reply)
 
 
-def nothing(reply: Any) -> None:
+def discard(reply: Any) -> None:
     """Discard the reply of a command whose only successful reply is OK."""
 
 
@@ -42,7 +42,7 @@ def number_or_none(reply: Any) -> float | None:
 
 def numbers(reply: Any) -> list[float | None]:
     """Decode a list of floats, with None for each null."""
-    return [number_or_none(one) for one in reply]
+    return [number_or_none(item) for item in reply]
 
 
 def text(reply: Any) -> str:
@@ -57,12 +57,12 @@ def text_or_none(reply: Any) -> str | None:
 
 def texts(reply: Any) -> list[str | None]:
     """Decode a list of protocol strings, with None for each null."""
-    return [text_or_none(one) for one in reply]
+    return [text_or_none(item) for item in reply]
 
 
-def truths(reply: Any) -> list[bool]:
+def as_bools(reply: Any) -> list[bool]:
     """Decode a list of 1s and 0s to booleans."""
-    return [bool(one) for one in reply]
+    return [bool(item) for item in reply]
 
 
 def as_set(reply: Any) -> set[Any]:
@@ -79,32 +79,32 @@ def as_dict(reply: Any) -> dict[Any, Any]:
     """Decode a RESP3 map, or a RESP2 list of alternating fields and values, to a dict."""
     if isinstance(reply, dict):
         return reply
-    turns = iter(reply or ())
-    return dict(zip(turns, turns, strict=True))
+    items = iter(reply or ())
+    return dict(zip(items, items, strict=True))
 
 
-def facts(reply: Any) -> dict[str, Any]:
+def as_str_dict(reply: Any) -> dict[str, Any]:
     """Decode a map to a dict with ``str`` keys."""
     return {text(name): value for name, value in as_dict(reply).items()}
 
 
-def lists_of_facts(reply: Any) -> list[dict[str, Any]]:
+def as_str_dicts(reply: Any) -> list[dict[str, Any]]:
     """Decode a list of maps to dicts with ``str`` keys."""
-    return [facts(one) for one in reply]
+    return [as_str_dict(item) for item in reply]
 
 
-def flat(reply: Any) -> Any:
+def flatten_pairs(reply: Any) -> Any:
     """Flatten RESP3's list of pairs into the alternating list that RESP2 returns."""
     if reply and isinstance(reply[0], list):
-        return [word for pair in reply for word in pair]
+        return [value for pair in reply for value in pair]
     return reply
 
 
-def maps_in_turns(reply: Any) -> Any:
+def flatten_maps(reply: Any) -> Any:
     """Recursively convert maps to lists of alternating keys and values, as in RESP2."""
     if isinstance(reply, dict):
-        return [maps_in_turns(word) for pair in reply.items() for word in pair]
-    return [maps_in_turns(one) for one in reply] if isinstance(reply, list) else reply
+        return [flatten_maps(value) for pair in reply.items() for value in pair]
+    return [flatten_maps(item) for item in reply] if isinstance(reply, list) else reply
 
 
 def score_text(score: Any) -> bytes | str:
@@ -114,11 +114,11 @@ def score_text(score: Any) -> bytes | str:
     return (repr(int(score)) if score.is_integer() and abs(score) < 1e17 else repr(score)).encode()
 
 
-def _cast(score: Any, cast: Cast, model: Any = None) -> Any:
+def _cast(score: Any, cast: Cast, reference: Any = None) -> Any:
     if cast is float:
         return float(score)
     try:
-        return cast(_like(model, score_text(score)))
+        return cast(_match_string_type(reference, score_text(score)))
     except (TypeError, ValueError):
         return cast(float(score))
 
@@ -129,33 +129,37 @@ def _pairs(reply: Any) -> Iterator[tuple[Any, Any]]:
     """
     if reply and isinstance(reply[0], list):
         return ((member, score) for member, score in reply)
-    turns = iter(reply or ())
-    return zip(turns, turns, strict=True)
+    items = iter(reply or ())
+    return zip(items, items, strict=True)
 
 
-def scored(cast: Cast = float) -> Callable[[Any], list[tuple[Any, Any]]]:
+def with_scores(cast: Cast = float) -> Callable[[Any], list[tuple[Any, Any]]]:
     """Return a decoder for a list of ``(member, score)`` pairs."""
     return lambda reply: [(member, _cast(score, cast, member)) for member, score in _pairs(reply)]
 
 
-def raw_scored(reply: Any) -> list[Any]:
+def flat_with_scores(reply: Any) -> list[Any]:
     """Decode to a flat list of alternating members and scores, with the scores as text."""
-    return [word for member, score in _pairs(reply) for word in (member, _like(member, score_text(score)))]
+    return [
+        value
+        for member, score in _pairs(reply)
+        for value in (member, _match_string_type(member, score_text(score)))
+    ]
 
 
-def popped_scored(reply: Any) -> list[Any] | None:
+def zmpop_result(reply: Any) -> list[Any] | None:
     """Decode a ZMPOP reply to ``[key, [[member, score], ...]]``, with the scores as text."""
     if not reply:
         return None
-    return [reply[0], [[member, _like(member, score_text(score))] for member, score in reply[1]]]
+    return [reply[0], [[member, _match_string_type(member, score_text(score))] for member, score in reply[1]]]
 
 
-def _like(model: Any, word: bytes | str) -> bytes | str:
-    """Decode ``word`` to ``str`` if ``model`` is a ``str``."""
-    return word.decode() if isinstance(model, str) and isinstance(word, bytes) else word
+def _match_string_type(reference: Any, value: bytes | str) -> bytes | str:
+    """Decode ``value`` to ``str`` if ``reference`` is a ``str``."""
+    return value.decode() if isinstance(reference, str) and isinstance(value, bytes) else value
 
 
-def ranked(cast: Cast) -> Callable[[Any], list[Any] | None]:
+def rank_with_score(cast: Cast) -> Callable[[Any], list[Any] | None]:
     """Return a decoder for a ``[rank, score]`` reply."""
     return lambda reply: None if reply is None else [reply[0], _cast(reply[1], cast)]
 
@@ -167,7 +171,7 @@ def key_member_score(reply: Any) -> tuple[Any, Any, float] | None:
 
 def entries(reply: Any) -> list[tuple[Any, dict[Any, Any] | None]]:
     """Decode stream entries to ``(id, fields)`` pairs. An entry that has been deleted has no fields."""
-    return [_entry(one) for one in reply or ()]
+    return [_entry(item) for item in reply or ()]
 
 
 def _entry(entry: Any) -> tuple[Any, Any]:
@@ -177,15 +181,15 @@ def _entry(entry: Any) -> tuple[Any, Any]:
 def streams(reply: Any) -> list[list[Any]]:
     """Decode an XREAD or XREADGROUP reply to a list of ``[stream, entries]``."""
     rows = reply.items() if isinstance(reply, Mapping) else reply or ()
-    return [[name, entries(found)] for name, found in rows]
+    return [[name, entries(raw_entries)] for name, raw_entries in rows]
 
 
-def autoclaimed(reply: Any) -> list[Any]:
+def autoclaim_result(reply: Any) -> list[Any]:
     """Decode an XAUTOCLAIM reply: the next cursor, the claimed entries and the IDs of deleted entries."""
     return [reply[0], entries(reply[1]), *reply[2:]]
 
 
-def pending(reply: Any) -> dict[str, Any]:
+def pending_summary(reply: Any) -> dict[str, Any]:
     """Decode an XPENDING summary: the number of pending entries, in total and per consumer."""
     count, first, last, consumers = reply
     rows = [{"name": name, "pending": int(number)} for name, number in consumers or ()]
@@ -198,30 +202,30 @@ def pending_entries(reply: Any) -> list[dict[str, Any]]:
     return [dict(zip(names, row, strict=True)) for row in reply]
 
 
-def stream_facts(reply: Any) -> dict[str, Any]:
+def stream_info(reply: Any) -> dict[str, Any]:
     """Decode an XINFO STREAM reply."""
-    found = facts(reply)
+    info = as_str_dict(reply)
     for name in ("first-entry", "last-entry"):
-        found[name] = found[name] and _entry(found[name])
-    return found
+        info[name] = info[name] and _entry(info[name])
+    return info
 
 
-def full_stream_facts(reply: Any) -> dict[str, Any]:
+def full_stream_info(reply: Any) -> dict[str, Any]:
     """Decode an XINFO STREAM FULL reply."""
-    found = facts(reply)
-    found["entries"] = dict(entries(found["entries"]))
-    found["groups"] = lists_of_facts(found["groups"])
-    for group in found["groups"]:
-        group["consumers"] = lists_of_facts(group["consumers"])
-    return found
+    info = as_str_dict(reply)
+    info["entries"] = dict(entries(info["entries"]))
+    info["groups"] = as_str_dicts(info["groups"])
+    for group in info["groups"]:
+        group["consumers"] = as_str_dicts(group["consumers"])
+    return info
 
 
 def positions(reply: Any) -> list[tuple[float, float] | None]:
     """Decode a GEOPOS reply to ``(longitude, latitude)`` pairs, with None for each missing member."""
-    return [one and (float(one[0]), float(one[1])) for one in reply]
+    return [item and (float(item[0]), float(item[1])) for item in reply]
 
 
-def places(*, dist: bool, hash_: bool, coord: bool) -> Callable[[Any], list[Any]]:
+def geo_results(*, dist: bool, hash_: bool, coord: bool) -> Callable[[Any], list[Any]]:
     """Return a decoder for geo search results: member names, or lists of a name and the requested details."""
     casts: list[Cast] = [lambda member: member]
     casts += [float] * dist + [int] * hash_ + [lambda point: (float(point[0]), float(point[1]))] * coord
@@ -230,9 +234,9 @@ def places(*, dist: bool, hash_: bool, coord: bool) -> Callable[[Any], list[Any]
     return lambda reply: [[cast(part) for cast, part in zip(casts, row, strict=True)] for row in reply]
 
 
-def scanned(read: Callable[[Any], Any]) -> Callable[[Any], tuple[int, Any]]:
+def scan_page(decode_page: Callable[[Any], Any]) -> Callable[[Any], tuple[int, Any]]:
     """Return a decoder for a scan reply, which yields the next cursor and the decoded page."""
-    return lambda reply: (int(reply[0]), read(reply[1]))
+    return lambda reply: (int(reply[0]), decode_page(reply[1]))
 
 
 def grouped(size: int) -> Callable[[Any], list[tuple[Any, ...]]]:
@@ -240,10 +244,10 @@ def grouped(size: int) -> Callable[[Any], list[tuple[Any, ...]]]:
     return lambda reply: list(zip(*([iter(reply)] * size), strict=True))
 
 
-def in_order(count: int, answered: Answered) -> list[Any]:
+def merge_in_order(count: int, part_replies: PartReplies) -> list[Any]:
     """Merge the list replies of a split command, restoring the original order of its items."""
     values: list[Any] = [None] * count
-    for positions, reply in answered:
+    for positions, reply in part_replies:
         if len(positions) == 1:  # the common case when keys span many slots
             (values[positions[0]],) = reply
             continue
@@ -252,25 +256,25 @@ def in_order(count: int, answered: Answered) -> list[Any]:
     return values
 
 
-def total(count: int, answered: Answered) -> int:
+def total(count: int, part_replies: PartReplies) -> int:
     """Sum the integer replies of a split command."""
-    return sum(reply for _, reply in answered)
+    return sum(reply for _, reply in part_replies)
 
 
-def all_done(count: int, answered: Answered) -> None:
+def discard_parts(count: int, part_replies: PartReplies) -> None:
     """Discard the replies of a split command whose only successful reply is OK."""
 
 
-def each_done(count: int, answered: Answered) -> list[bool]:
+def true_per_part(count: int, part_replies: PartReplies) -> list[bool]:
     """Return True for each part of a split command whose only successful reply is OK."""
-    return [True for _ in answered]
+    return [True for _ in part_replies]
 
 
-def every(answers: Sequence[Any]) -> bool:
+def all_succeeded(node_replies: Sequence[Any]) -> bool:
     """Return True for a broadcast command. The replies are merged only if every node succeeded."""
     return True
 
 
-def first(answers: Sequence[Any]) -> Any:
+def first(node_replies: Sequence[Any]) -> Any:
     """Return the first reply to a broadcast command for which all primaries give the same reply."""
-    return answers[0]
+    return node_replies[0]

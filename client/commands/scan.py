@@ -30,12 +30,12 @@ class ScanCursor:
         if self._cursor is None:
             return None
         args: tuple[Argument, ...] = ("SCAN", self._cursor)
-        for word, value in (("MATCH", self.match), ("COUNT", self.count), ("TYPE", self.type)):
+        for option, value in (("MATCH", self.match), ("COUNT", self.count), ("TYPE", self.type)):
             if value is not None:
-                args += (word, value)
+                args += (option, value)
         return args
 
-    def take(self, reply: Any) -> list[Any]:
+    def advance(self, reply: Any) -> list[Any]:
         """Advance the cursor from a SCAN reply and return the reply's keys."""
         cursor, keys = reply
         self._cursor = None if cursor in (b"0", "0") else cursor
@@ -49,6 +49,6 @@ def key_cursor(match: Argument | None, count: int | None, type: str | None, _typ
     return ScanCursor(match, count, type or _type)
 
 
-def items_of(page: Any) -> Any:
+def page_items(page: Any) -> Any:
     """Return the items of one HSCAN, SSCAN or ZSCAN page as an iterable."""
     return page.items() if isinstance(page, dict) else page

@@ -22,18 +22,18 @@ def _digest(script: Argument) -> str:
     return hashlib.sha1(encode(script), usedforsecurity=False).hexdigest()
 
 
-def by_digest(script: Argument, keys: Sequence[Argument], args: Sequence[Argument]) -> Request[Any]:
+def script_request(script: Argument, keys: Sequence[Argument], args: Sequence[Argument]) -> Request[Any]:
     """Build an EVALSHA request that falls back to EVAL if the node does not have the script."""
-    return _by_digest("EVALSHA", _digest(script), script, (len(keys), *keys, *args))
+    return _evalsha_request("EVALSHA", _digest(script), script, (len(keys), *keys, *args))
 
 
-def _by_digest(
+def _evalsha_request(
     command: str, digest: Argument, script: Argument | None, args: tuple[Argument, ...]
 ) -> Request[Any]:
-    made = request(command, digest, *args)
+    built = request(command, digest, *args)
     if script is not None:
-        made.unless_known = (command.replace("SHA", ""), script, *args)
-    return made
+        built.noscript_fallback = (command.replace("SHA", ""), script, *args)
+    return built
 
 
 class ScriptCommands(CommandSet[V]):
@@ -59,12 +59,16 @@ class ScriptCommands(CommandSet[V]):
         If the node does not have the script but this client loaded it earlier, the source is sent
         automatically. Otherwise ``NoScriptError`` is raised.
         """
-        return _by_digest("EVALSHA", sha, self.scripts.get(replies.text(sha)), (numkeys, *keys_and_args))
+        return _evalsha_request(
+            "EVALSHA", sha, self.scripts.get(replies.text(sha)), (numkeys, *keys_and_args)
+        )
 
     @command
     def evalsha_ro(self, sha: str | bytes, numkeys: int, *keys_and_args: Argument) -> Request[Any]:
         """Run a read-only cached script by its SHA-1 digest, like :meth:`evalsha`."""
-        return _by_digest("EVALSHA_RO", sha, self.scripts.get(replies.text(sha)), (numkeys, *keys_and_args))
+        return _evalsha_request(
+            "EVALSHA_RO", sha, self.scripts.get(replies.text(sha)), (numkeys, *keys_and_args)
+        )
 
     @command
     def script_load(self, script: str | bytes) -> BroadcastRequest[str]:
@@ -76,13 +80,13 @@ class ScriptCommands(CommandSet[V]):
     @command
     def script_exists(self, *args: str | bytes) -> BroadcastRequest[list[bool]]:
         """Return, for each SHA-1 digest, whether every primary has the script cached."""
-        return BroadcastRequest(("SCRIPT", "EXISTS", *args), READ, _everywhere)
+        return BroadcastRequest(("SCRIPT", "EXISTS", *args), READ, _exists_on_all_nodes)
 
     @command
     def script_flush(self, sync_type: str | None = None) -> BroadcastRequest[bool]:
         """Clear the script cache on all primaries and return True. ``sync_type`` is SYNC or ASYNC."""
         args: CommandArgs = () if sync_type is None else (sync_type,)
-        return BroadcastRequest(("SCRIPT", "FLUSH", *args), Access.IDEMPOTENT, replies.every)
+        return BroadcastRequest(("SCRIPT", "FLUSH", *args), Access.IDEMPOTENT, replies.all_succeeded)
 
     @command
     def function_load(self, code: str | bytes, replace: bool = False) -> BroadcastRequest[str]:
@@ -94,12 +98,12 @@ class ScriptCommands(CommandSet[V]):
     @command
     def function_delete(self, library: str | bytes) -> BroadcastRequest[bool]:
         """Delete a function library from all primaries and return True."""
-        return BroadcastRequest(("FUNCTION", "DELETE", library), WRITE, replies.every)
+        return BroadcastRequest(("FUNCTION", "DELETE", library), WRITE, replies.all_succeeded)
 
     @command
     def function_flush(self, mode: str = "SYNC") -> BroadcastRequest[bool]:
         """Delete all function libraries from all primaries and return True."""
-        return BroadcastRequest(("FUNCTION", "FLUSH", mode), Access.IDEMPOTENT, replies.every)
+        return BroadcastRequest(("FUNCTION", "FLUSH", mode), Access.IDEMPOTENT, replies.all_succeeded)
 
     @command
     def function_list(self, library: str | None = "*", withcode: bool = False) -> Request[list[Any]]:
@@ -107,14 +111,14 @@ class ScriptCommands(CommandSet[V]):
         values.
         """
         args: CommandArgs = options(libraryname=library) + ("WITHCODE",) * withcode
-        return request("FUNCTION", "LIST", *args, decode=replies.maps_in_turns)
+        return request("FUNCTION", "LIST", *args, decode=replies.flatten_maps)
 
     @command
     def function_dump(self) -> Request[bytes]:
         """Serialize all function libraries to a payload for :meth:`function_restore`."""
-        made = request("FUNCTION", "DUMP")
-        made.binary = True
-        return made
+        built = request("FUNCTION", "DUMP")
+        built.binary = True
+        return built
 
     @command
     def function_restore(self, payload: bytes, policy: str | None = "APPEND") -> BroadcastRequest[bool]:
@@ -123,7 +127,7 @@ class ScriptCommands(CommandSet[V]):
         ``policy`` is APPEND, REPLACE or FLUSH.
         """
         args: CommandArgs = () if policy is None else (policy,)
-        return BroadcastRequest(("FUNCTION", "RESTORE", payload, *args), WRITE, replies.every)
+        return BroadcastRequest(("FUNCTION", "RESTORE", payload, *args), WRITE, replies.all_succeeded)
 
     @command
     def fcall(self, function: str | bytes, numkeys: int, *keys_and_args: Argument) -> Request[Any]:
@@ -136,9 +140,9 @@ class ScriptCommands(CommandSet[V]):
         return request("FCALL_RO", function, numkeys, *keys_and_args)
 
 
-def _first_text(answers: Any) -> str:
-    return replies.text(answers[0])
+def _first_text(node_replies: Any) -> str:
+    return replies.text(node_replies[0])
 
 
-def _everywhere(answers: Any) -> list[bool]:
-    return [all(known) for known in zip(*answers, strict=True)]
+def _exists_on_all_nodes(node_replies: Any) -> list[bool]:
+    return [all(known) for known in zip(*node_replies, strict=True)]

@@ -12,16 +12,16 @@ from pycluster.client.protocol.request import BroadcastRequest, CommandSet, Requ
 from pycluster.client.protocol.resp import Argument
 
 
-def _all_pong(answers: Sequence[Any]) -> bool:
-    return all(answer in (b"PONG", "PONG") for answer in answers)
+def _all_pong(node_replies: Sequence[Any]) -> bool:
+    return all(reply in (b"PONG", "PONG") for reply in node_replies)
 
 
-def _nothing(answers: Sequence[Any]) -> None:
+def _discard(node_replies: Sequence[Any]) -> None:
     """Discard the replies. They are merged only if every primary replied OK."""
 
 
-def _joined(answers: Sequence[Any]) -> list[Any]:
-    return [one for answer in answers for one in answer]
+def _concatenate(node_replies: Sequence[Any]) -> list[Any]:
+    return [item for reply in node_replies for item in reply]
 
 
 class ServerCommands(CommandSet[V]):
@@ -42,7 +42,7 @@ class ServerCommands(CommandSet[V]):
         """Return all keys that match a glob pattern. Prefer ``scan_iter``, which does not block the
         servers.
         """
-        return BroadcastRequest(("KEYS", pattern), READ, _joined)
+        return BroadcastRequest(("KEYS", pattern), READ, _concatenate)
 
     @command
     def randomkey(self) -> Request[V | None]:
@@ -52,7 +52,7 @@ class ServerCommands(CommandSet[V]):
     @command
     def flush_all(self, *, lazily: bool = False) -> BroadcastRequest[None]:
         """Delete all keys on all primaries. With ``lazily``, their memory is freed in the background."""
-        return BroadcastRequest(("FLUSHALL", "ASYNC" if lazily else "SYNC"), Access.IDEMPOTENT, _nothing)
+        return BroadcastRequest(("FLUSHALL", "ASYNC" if lazily else "SYNC"), Access.IDEMPOTENT, _discard)
 
     @command
     def flushall(self, asynchronous: bool = False) -> BroadcastRequest[bool]:
@@ -60,13 +60,13 @@ class ServerCommands(CommandSet[V]):
         :meth:`flush_all`.
         """
         command_args = ("FLUSHALL", "ASYNC" if asynchronous else "SYNC")
-        return BroadcastRequest(command_args, Access.IDEMPOTENT, replies.every)
+        return BroadcastRequest(command_args, Access.IDEMPOTENT, replies.all_succeeded)
 
     @command
     def flushdb(self, asynchronous: bool = False) -> BroadcastRequest[bool]:
         """Delete all keys in the selected database and return True. A cluster has only one database."""
         command_args = ("FLUSHDB", "ASYNC" if asynchronous else "SYNC")
-        return BroadcastRequest(command_args, Access.IDEMPOTENT, replies.every)
+        return BroadcastRequest(command_args, Access.IDEMPOTENT, replies.all_succeeded)
 
     @command
     def publish(self, channel: Argument, message: Argument) -> Request[int]:
@@ -101,13 +101,13 @@ class ServerCommands(CommandSet[V]):
     @command
     def config_get(self, pattern: Argument = "*", *args: Argument) -> Request[dict[str, str]]:
         """Return the settings of one primary whose names match the glob patterns."""
-        return request("CONFIG", "GET", pattern, *args, decode=_settings)
+        return request("CONFIG", "GET", pattern, *args, decode=_decode_settings)
 
     @command
     def config_set(self, name: Argument, value: Argument, *args: Argument) -> BroadcastRequest[bool]:
         """Change a setting on all nodes and return True. ``args`` holds additional names and values."""
         command_args = ("CONFIG", "SET", name, value, *args)
-        return BroadcastRequest(command_args, Access.IDEMPOTENT, replies.every, replicas=True)
+        return BroadcastRequest(command_args, Access.IDEMPOTENT, replies.all_succeeded, replicas=True)
 
     @command
     def pubsub_channels(self, pattern: Argument = "*") -> BroadcastRequest[list[V]]:
@@ -117,7 +117,7 @@ class ServerCommands(CommandSet[V]):
     @command
     def pubsub_numsub(self, *args: Argument) -> BroadcastRequest[list[tuple[V, int]]]:
         """Return a ``(channel, subscriber count)`` pair for each channel, summed over all nodes."""
-        return BroadcastRequest(("PUBSUB", "NUMSUB", *args), READ, _added_up, replicas=True)
+        return BroadcastRequest(("PUBSUB", "NUMSUB", *args), READ, _sum_subscriber_counts, replicas=True)
 
     @command
     def pubsub_numpat(self) -> BroadcastRequest[int]:
@@ -125,14 +125,14 @@ class ServerCommands(CommandSet[V]):
         return BroadcastRequest(("PUBSUB", "NUMPAT"), READ, sum, replicas=True)
 
 
-def _settings(reply: Any) -> dict[str, str]:
+def _decode_settings(reply: Any) -> dict[str, str]:
     return {replies.text(name): replies.text(value) for name, value in replies.as_dict(reply).items()}
 
 
-def _distinct(answers: Sequence[Any]) -> list[Any]:
-    return list(dict.fromkeys(_joined(answers)))
+def _distinct(node_replies: Sequence[Any]) -> list[Any]:
+    return list(dict.fromkeys(_concatenate(node_replies)))
 
 
-def _added_up(answers: Sequence[Any]) -> list[tuple[Any, int]]:
-    counts = [replies.as_dict(answer) for answer in answers]
+def _sum_subscriber_counts(node_replies: Sequence[Any]) -> list[tuple[Any, int]]:
+    counts = [replies.as_dict(reply) for reply in node_replies]
     return [(name, sum(int(count[name]) for count in counts)) for name in counts[0]]

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from pycluster.client.commands import replies
-from pycluster.client.commands.arguments import Some, listed, options
+from pycluster.client.commands.arguments import OneOrMany, flatten_args, options
 from pycluster.client.commands.building import request
 from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
@@ -41,14 +41,14 @@ class SetCommands(CommandSet[V]):
         return request("SISMEMBER", name, value)
 
     @command
-    def smismember(self, name: Argument, values: Some, *args: Argument) -> Request[list[int]]:
+    def smismember(self, name: Argument, values: OneOrMany, *args: Argument) -> Request[list[int]]:
         """Return a list with 1 for each value that is a member of the set and 0 for each that is not."""
-        return request("SMISMEMBER", name, *listed(values, args))
+        return request("SMISMEMBER", name, *flatten_args(values, args))
 
     @command
     def smove(self, src: Argument, dst: Argument, value: Argument) -> Request[bool]:
         """Move a member from ``src`` to ``dst``. Returns False if it is not a member of ``src``."""
-        return request("SMOVE", src, dst, value, decode=replies.done)
+        return request("SMOVE", src, dst, value, decode=replies.as_bool)
 
     @command
     def spop(self, name: Argument, count: int | None = None) -> Request[V | list[V] | None]:
@@ -68,34 +68,34 @@ class SetCommands(CommandSet[V]):
         return request("SRANDMEMBER", name, number, decode=list)
 
     @command
-    def sdiff(self, keys: Some, *args: Argument) -> Request[set[V]]:
+    def sdiff(self, keys: OneOrMany, *args: Argument) -> Request[set[V]]:
         """Return the members of the first set that are in none of the other sets."""
-        return request("SDIFF", *listed(keys, args), decode=replies.as_set)
+        return request("SDIFF", *flatten_args(keys, args), decode=replies.as_set)
 
     @command
-    def sinter(self, keys: Some, *args: Argument) -> Request[set[V]]:
+    def sinter(self, keys: OneOrMany, *args: Argument) -> Request[set[V]]:
         """Return the intersection of the sets."""
-        return request("SINTER", *listed(keys, args), decode=replies.as_set)
+        return request("SINTER", *flatten_args(keys, args), decode=replies.as_set)
 
     @command
-    def sunion(self, keys: Some, *args: Argument) -> Request[set[V]]:
+    def sunion(self, keys: OneOrMany, *args: Argument) -> Request[set[V]]:
         """Return the union of the sets."""
-        return request("SUNION", *listed(keys, args), decode=replies.as_set)
+        return request("SUNION", *flatten_args(keys, args), decode=replies.as_set)
 
     @command
-    def sdiffstore(self, dest: Argument, keys: Some, *args: Argument) -> Request[int]:
+    def sdiffstore(self, dest: Argument, keys: OneOrMany, *args: Argument) -> Request[int]:
         """Store the result of :meth:`sdiff` in ``dest`` and return its size."""
-        return request("SDIFFSTORE", dest, *listed(keys, args))
+        return request("SDIFFSTORE", dest, *flatten_args(keys, args))
 
     @command
-    def sinterstore(self, dest: Argument, keys: Some, *args: Argument) -> Request[int]:
+    def sinterstore(self, dest: Argument, keys: OneOrMany, *args: Argument) -> Request[int]:
         """Store the intersection of the sets in ``dest`` and return its size."""
-        return request("SINTERSTORE", dest, *listed(keys, args))
+        return request("SINTERSTORE", dest, *flatten_args(keys, args))
 
     @command
-    def sunionstore(self, dest: Argument, keys: Some, *args: Argument) -> Request[int]:
+    def sunionstore(self, dest: Argument, keys: OneOrMany, *args: Argument) -> Request[int]:
         """Store the union of the sets in ``dest`` and return its size."""
-        return request("SUNIONSTORE", dest, *listed(keys, args))
+        return request("SUNIONSTORE", dest, *flatten_args(keys, args))
 
     @command
     def sintercard(self, numkeys: int, keys: Sequence[Argument], limit: int = 0) -> Request[int]:
@@ -108,4 +108,4 @@ class SetCommands(CommandSet[V]):
     ) -> Request[tuple[int, list[Any]]]:
         """Scan one page of a set. Returns the next cursor (0 when done) and a list of members."""
         args = options(match=match, count=count)
-        return request("SSCAN", name, cursor, *args, decode=replies.scanned(list))
+        return request("SSCAN", name, cursor, *args, decode=replies.scan_page(list))

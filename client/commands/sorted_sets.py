@@ -6,8 +6,15 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from pycluster.client.commands import replies
-from pycluster.client.commands.arguments import CommandArgs, Some, flags, listed, one_of, options
-from pycluster.client.commands.building import blocking, request
+from pycluster.client.commands.arguments import (
+    CommandArgs,
+    OneOrMany,
+    check_mutually_exclusive,
+    flags,
+    flatten_args,
+    options,
+)
+from pycluster.client.commands.building import blocking_request, request
 from pycluster.client.commands.replies import Cast
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.request import CommandSet, Request, V, command
@@ -17,7 +24,7 @@ Keys = Sequence[Argument] | Mapping[Any, float]
 """The keys of the input sorted sets, or a mapping from each key to its weight."""
 
 
-def _limit(start: int | None, num: int | None) -> tuple[Argument, ...]:
+def _limit_args(start: int | None, num: int | None) -> tuple[Argument, ...]:
     if start is None and num is None:
         return ()
     if start is None or num is None:
@@ -25,17 +32,17 @@ def _limit(start: int | None, num: int | None) -> tuple[Argument, ...]:
     return ("LIMIT", start, num)
 
 
-def _scores(withscores: bool, cast: Cast = float) -> Callable[[Any], Any] | None:
-    return replies.scored(cast) if withscores else None
+def _score_decoder(withscores: bool, cast: Cast = float) -> Callable[[Any], Any] | None:
+    return replies.with_scores(cast) if withscores else None
 
 
-def _sources(keys: Keys, aggregate: str | None) -> tuple[Argument, ...]:
+def _source_args(keys: Keys, aggregate: str | None) -> tuple[Argument, ...]:
     """Return the numkeys, key, WEIGHTS and AGGREGATE arguments of a union or intersection."""
     weights: CommandArgs = ("WEIGHTS", *keys.values()) if isinstance(keys, Mapping) else ()
     return (len(keys), *keys, *weights, *options(aggregate=aggregate))
 
 
-def _end(min: bool, max: bool) -> str:
+def _min_or_max(min: bool, max: bool) -> str:
     if min == max:
         raise UsageError("specify exactly one of min and max")
     return "MIN" if min else "MAX"
@@ -72,8 +79,8 @@ class SortedSetCommands(CommandSet[V]):
             The number of members added. With ``incr``, the new score, or None if a condition prevented the
             update.
         """
-        one_of(nx=nx, xx=xx)
-        one_of(nx=nx, gt=gt, lt=lt)
+        check_mutually_exclusive(nx=nx, xx=xx)
+        check_mutually_exclusive(nx=nx, gt=gt, lt=lt)
         if not mapping or (incr and len(mapping) > 1):
             raise UsageError("mapping must have at least one member, and exactly one with incr")
         args = flags(nx=nx, xx=xx, gt=gt, lt=lt, ch=ch, incr=incr)
@@ -131,7 +138,7 @@ class SortedSetCommands(CommandSet[V]):
 
         With ``withscore``, the result is ``[rank, score]``.
         """
-        decode = replies.ranked(score_cast_func) if withscore else None
+        decode = replies.rank_with_score(score_cast_func) if withscore else None
         return request("ZRANK", name, value, *flags(withscore=withscore), decode=decode)
 
     @command
@@ -139,7 +146,7 @@ class SortedSetCommands(CommandSet[V]):
         self, name: Argument, value: Argument, withscore: bool = False, score_cast_func: Cast = float
     ) -> Request[Any]:
         """Return a member's zero-based rank by descending score. Otherwise the same as :meth:`zrank`."""
-        decode = replies.ranked(score_cast_func) if withscore else None
+        decode = replies.rank_with_score(score_cast_func) if withscore else None
         return request("ZREVRANK", name, value, *flags(withscore=withscore), decode=decode)
 
     @command
@@ -160,11 +167,13 @@ class SortedSetCommands(CommandSet[V]):
 
         With ``withscores``, the result is a list of ``(member, score)`` pairs.
         """
-        one_of(byscore=byscore, bylex=bylex)
+        check_mutually_exclusive(byscore=byscore, bylex=bylex)
         args = (
-            flags(byscore=byscore, bylex=bylex, rev=desc) + _limit(offset, num) + flags(withscores=withscores)
+            flags(byscore=byscore, bylex=bylex, rev=desc)
+            + _limit_args(offset, num)
+            + flags(withscores=withscores)
         )
-        return request("ZRANGE", name, start, end, *args, decode=_scores(withscores, score_cast_func))
+        return request("ZRANGE", name, start, end, *args, decode=_score_decoder(withscores, score_cast_func))
 
     @command
     def zrevrange(
@@ -177,7 +186,9 @@ class SortedSetCommands(CommandSet[V]):
     ) -> Request[list[Any]]:
         """Return the members ranked from ``start`` to ``end``, highest score first."""
         args = flags(withscores=withscores)
-        return request("ZREVRANGE", name, start, end, *args, decode=_scores(withscores, score_cast_func))
+        return request(
+            "ZREVRANGE", name, start, end, *args, decode=_score_decoder(withscores, score_cast_func)
+        )
 
     @command
     def zrangestore(
@@ -193,8 +204,8 @@ class SortedSetCommands(CommandSet[V]):
         num: int | None = None,
     ) -> Request[int]:
         """Store the range that :meth:`zrange` would return in ``dest``, and return its size."""
-        one_of(byscore=byscore, bylex=bylex)
-        args = flags(byscore=byscore, bylex=bylex, rev=desc) + _limit(offset, num)
+        check_mutually_exclusive(byscore=byscore, bylex=bylex)
+        args = flags(byscore=byscore, bylex=bylex, rev=desc) + _limit_args(offset, num)
         return request("ZRANGESTORE", dest, name, start, end, *args)
 
     @command
@@ -209,8 +220,10 @@ class SortedSetCommands(CommandSet[V]):
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
         """Return the members with scores between ``min`` and ``max``. See :meth:`zcount` for the bounds."""
-        args = flags(withscores=withscores) + _limit(start, num)
-        return request("ZRANGEBYSCORE", name, min, max, *args, decode=_scores(withscores, score_cast_func))
+        args = flags(withscores=withscores) + _limit_args(start, num)
+        return request(
+            "ZRANGEBYSCORE", name, min, max, *args, decode=_score_decoder(withscores, score_cast_func)
+        )
 
     @command
     def zrevrangebyscore(
@@ -224,22 +237,24 @@ class SortedSetCommands(CommandSet[V]):
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
         """Return the members with scores between ``max`` and ``min``, highest score first."""
-        args = flags(withscores=withscores) + _limit(start, num)
-        return request("ZREVRANGEBYSCORE", name, max, min, *args, decode=_scores(withscores, score_cast_func))
+        args = flags(withscores=withscores) + _limit_args(start, num)
+        return request(
+            "ZREVRANGEBYSCORE", name, max, min, *args, decode=_score_decoder(withscores, score_cast_func)
+        )
 
     @command
     def zrangebylex(
         self, name: Argument, min: Argument, max: Argument, start: int | None = None, num: int | None = None
     ) -> Request[list[V]]:
         """Return the members in a lexicographical range. See :meth:`zlexcount` for the bounds."""
-        return request("ZRANGEBYLEX", name, min, max, *_limit(start, num))
+        return request("ZRANGEBYLEX", name, min, max, *_limit_args(start, num))
 
     @command
     def zrevrangebylex(
         self, name: Argument, max: Argument, min: Argument, start: int | None = None, num: int | None = None
     ) -> Request[list[V]]:
         """Return the members in a lexicographical range, in reverse order. See :meth:`zrangebylex`."""
-        return request("ZREVRANGEBYLEX", name, max, min, *_limit(start, num))
+        return request("ZREVRANGEBYLEX", name, max, min, *_limit_args(start, num))
 
     @command
     def zremrangebyrank(self, name: Argument, min: int, max: int) -> Request[int]:
@@ -260,16 +275,16 @@ class SortedSetCommands(CommandSet[V]):
     def zpopmin(self, name: Argument, count: int | None = None) -> Request[list[tuple[V, float]]]:
         """Remove up to ``count`` (default 1) lowest-scoring members and return ``(member, score)`` pairs."""
         args = () if count is None else (count,)
-        return request("ZPOPMIN", name, *args, decode=replies.scored())
+        return request("ZPOPMIN", name, *args, decode=replies.with_scores())
 
     @command
     def zpopmax(self, name: Argument, count: int | None = None) -> Request[list[tuple[V, float]]]:
         """Remove up to ``count`` (default 1) highest-scoring members and return ``(member, score)`` pairs."""
         args = () if count is None else (count,)
-        return request("ZPOPMAX", name, *args, decode=replies.scored())
+        return request("ZPOPMAX", name, *args, decode=replies.with_scores())
 
     @command
-    def bzpopmin(self, keys: Some, timeout: float = 0) -> Request[tuple[V, V, float] | None]:
+    def bzpopmin(self, keys: OneOrMany, timeout: float = 0) -> Request[tuple[V, V, float] | None]:
         """Pop the lowest-scoring member of the first non-empty sorted set, blocking until one is available.
 
         Waits for up to ``timeout`` seconds (0 waits indefinitely).
@@ -277,12 +292,12 @@ class SortedSetCommands(CommandSet[V]):
         Returns:
             ``(key, member, score)``, or None on timeout.
         """
-        return blocking("BZPOPMIN", *listed(keys), timeout, decode=replies.key_member_score)
+        return blocking_request("BZPOPMIN", *flatten_args(keys), timeout, decode=replies.key_member_score)
 
     @command
-    def bzpopmax(self, keys: Some, timeout: float = 0) -> Request[tuple[V, V, float] | None]:
+    def bzpopmax(self, keys: OneOrMany, timeout: float = 0) -> Request[tuple[V, V, float] | None]:
         """Like :meth:`bzpopmin`, but pop the highest-scoring member. Returns None on timeout."""
-        return blocking("BZPOPMAX", *listed(keys), timeout, decode=replies.key_member_score)
+        return blocking_request("BZPOPMAX", *flatten_args(keys), timeout, decode=replies.key_member_score)
 
     @command
     def zmpop(
@@ -294,8 +309,8 @@ class SortedSetCommands(CommandSet[V]):
             ``[key, [[member, score], ...]]`` for the first non-empty sorted set, with the scores as strings,
             or None if all are empty.
         """
-        args = (num_keys, *keys, _end(min, max), *options(count=count))
-        return request("ZMPOP", *args, decode=replies.popped_scored)
+        args = (num_keys, *keys, _min_or_max(min, max), *options(count=count))
+        return request("ZMPOP", *args, decode=replies.zmpop_result)
 
     @command
     def bzmpop(
@@ -308,8 +323,8 @@ class SortedSetCommands(CommandSet[V]):
         count: int = 1,
     ) -> Request[list[Any] | None]:
         """Like :meth:`zmpop`, but block for up to ``timeout`` seconds. Returns None on timeout."""
-        args = (timeout, numkeys, *keys, _end(min, max), *options(count=count))
-        return blocking("BZMPOP", *args, decode=replies.popped_scored)
+        args = (timeout, numkeys, *keys, _min_or_max(min, max), *options(count=count))
+        return blocking_request("BZMPOP", *args, decode=replies.zmpop_result)
 
     @command
     def zrandmember(self, key: Argument, count: int | None = None, withscores: bool = False) -> Request[Any]:
@@ -319,7 +334,7 @@ class SortedSetCommands(CommandSet[V]):
         """
         if count is None:
             return request("ZRANDMEMBER", key)
-        decode = replies.raw_scored if withscores else None
+        decode = replies.flat_with_scores if withscores else None
         return request("ZRANDMEMBER", key, count, *flags(withscores=withscores), decode=decode)
 
     @command
@@ -328,7 +343,7 @@ class SortedSetCommands(CommandSet[V]):
 
         With ``withscores``, the list alternates between members and their scores as strings.
         """
-        decode = replies.raw_scored if withscores else None
+        decode = replies.flat_with_scores if withscores else None
         return request("ZDIFF", len(keys), *keys, *flags(withscores=withscores), decode=decode)
 
     @command
@@ -343,8 +358,8 @@ class SortedSetCommands(CommandSet[V]):
         """Return the intersection of the sorted sets. Scores are summed unless ``aggregate`` is MIN or
         MAX.
         """
-        args = _sources(keys, aggregate) + flags(withscores=withscores)
-        return request("ZINTER", *args, decode=_scores(withscores))
+        args = _source_args(keys, aggregate) + flags(withscores=withscores)
+        return request("ZINTER", *args, decode=_score_decoder(withscores))
 
     @command
     def zunion(
@@ -355,18 +370,18 @@ class SortedSetCommands(CommandSet[V]):
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
         """Return the union of the sorted sets. Scores are summed unless ``aggregate`` is MIN or MAX."""
-        args = _sources(keys, aggregate) + flags(withscores=withscores)
-        return request("ZUNION", *args, decode=_scores(withscores, score_cast_func))
+        args = _source_args(keys, aggregate) + flags(withscores=withscores)
+        return request("ZUNION", *args, decode=_score_decoder(withscores, score_cast_func))
 
     @command
     def zinterstore(self, dest: Argument, keys: Keys, aggregate: str | None = None) -> Request[int]:
         """Store the intersection of the sorted sets in ``dest`` and return its size."""
-        return request("ZINTERSTORE", dest, *_sources(keys, aggregate))
+        return request("ZINTERSTORE", dest, *_source_args(keys, aggregate))
 
     @command
     def zunionstore(self, dest: Argument, keys: Keys, aggregate: str | None = None) -> Request[int]:
         """Store the union of the sorted sets in ``dest`` and return its size."""
-        return request("ZUNIONSTORE", dest, *_sources(keys, aggregate))
+        return request("ZUNIONSTORE", dest, *_source_args(keys, aggregate))
 
     @command
     def zintercard(self, numkeys: int, keys: Sequence[Argument], limit: int = 0) -> Request[int]:
@@ -388,5 +403,5 @@ class SortedSetCommands(CommandSet[V]):
         pairs.
         """
         args = options(match=match, count=count)
-        decode = replies.scanned(replies.scored(score_cast_func))
+        decode = replies.scan_page(replies.with_scores(score_cast_func))
         return request("ZSCAN", name, cursor, *args, decode=decode)

@@ -6,8 +6,15 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from pycluster.client.commands import replies
-from pycluster.client.commands.arguments import CommandArgs, flags, listed, one_of, options, pairs
-from pycluster.client.commands.building import blocking, request
+from pycluster.client.commands.arguments import (
+    CommandArgs,
+    check_mutually_exclusive,
+    flags,
+    flatten_args,
+    flatten_mapping,
+    options,
+)
+from pycluster.client.commands.building import blocking_request, request
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
@@ -16,11 +23,11 @@ Entry = tuple[Any, dict[Any, Any] | None]
 """A stream entry: its ID and its fields. The fields are None if the entry has been deleted."""
 
 
-def _trim(
+def _trim_args(
     maxlen: int | None, minid: Argument | None, limit: int | None, *, approximate: bool
 ) -> tuple[Argument, ...]:
     """Return the MAXLEN or MINID arguments that trim a stream."""
-    one_of(maxlen=maxlen, minid=minid)
+    check_mutually_exclusive(maxlen=maxlen, minid=minid)
     if maxlen is None and minid is None:
         return ()
     args: tuple[Argument, ...] = ("MAXLEN",) if minid is None else ("MINID",)
@@ -29,14 +36,14 @@ def _trim(
     return args + (() if bound is None else (bound,)) + options(limit=limit)
 
 
-def _read(
-    args: CommandArgs, streams: Mapping[Any, Argument], count: int | None, block: int | None, *more: str
+def _read_request(
+    args: CommandArgs, streams: Mapping[Any, Argument], count: int | None, block: int | None, *extra_args: str
 ) -> Request[Any]:
     """Build an XREAD or XREADGROUP request. ``block`` is in milliseconds; 0 blocks indefinitely."""
     if not streams:
         raise UsageError("at least one stream is required")
-    args += (*options(count=count, block=block), *more, "STREAMS", *streams, *streams.values())
-    return blocking(*args, decode=replies.streams)
+    args += (*options(count=count, block=block), *extra_args, "STREAMS", *streams, *streams.values())
+    return blocking_request(*args, decode=replies.streams)
 
 
 class StreamCommands(CommandSet[V]):
@@ -68,8 +75,8 @@ class StreamCommands(CommandSet[V]):
         """
         if not fields:
             raise UsageError("a stream entry requires at least one field")
-        args = flags(nomkstream=nomkstream) + _trim(maxlen, minid, limit, approximate=approximate)
-        return request("XADD", name, *args, id, *pairs(fields))
+        args = flags(nomkstream=nomkstream) + _trim_args(maxlen, minid, limit, approximate=approximate)
+        return request("XADD", name, *args, id, *flatten_mapping(fields))
 
     @command
     def xlen(self, name: Argument) -> Request[int]:
@@ -100,7 +107,7 @@ class StreamCommands(CommandSet[V]):
 
         With ``block``, wait for up to that many milliseconds for new entries (0 waits indefinitely).
         """
-        return _read(("XREAD",), streams, count, block)
+        return _read_request(("XREAD",), streams, count, block)
 
     @command
     def xreadgroup(
@@ -119,7 +126,7 @@ class StreamCommands(CommandSet[V]):
         """
         args: tuple[Argument, ...] = ("XREADGROUP", "GROUP", groupname, consumername)
         args += options(claim=claim_min_idle_time)
-        return _read(args, streams, count, block, *("NOACK",) * noack)
+        return _read_request(args, streams, count, block, *("NOACK",) * noack)
 
     @command
     def xdel(self, name: Argument, *ids: Argument) -> Request[int]:
@@ -138,7 +145,7 @@ class StreamCommands(CommandSet[V]):
         """Trim a stream and return the number of entries removed. See :meth:`xadd` for the options."""
         if maxlen is None and minid is None:
             raise UsageError("specify maxlen or minid")
-        return request("XTRIM", name, *_trim(maxlen, minid, limit, approximate=approximate))
+        return request("XTRIM", name, *_trim_args(maxlen, minid, limit, approximate=approximate))
 
     @command
     def xack(self, name: Argument, groupname: Argument, *ids: Argument) -> Request[int]:
@@ -149,10 +156,10 @@ class StreamCommands(CommandSet[V]):
     def xpending(self, name: Argument, groupname: Argument) -> Request[dict[str, Any]]:
         """Return a summary of a consumer group's pending entries.
 
-        The dict holds their number (``pending``), their lowest and highest IDs (``min``, ``max``) and the
+        The dict holds their number (``pending_summary``), their lowest and highest IDs (``min``, ``max``) and the
         count for each consumer (``consumers``).
         """
-        return request("XPENDING", name, groupname, decode=replies.pending)
+        return request("XPENDING", name, groupname, decode=replies.pending_summary)
 
     @command
     def xpending_range(
@@ -190,7 +197,7 @@ class StreamCommands(CommandSet[V]):
 
         Returns the claimed entries, or only their IDs with ``justid``.
         """
-        args = (*listed(message_ids), *options(idle=idle, time=time, retrycount=retrycount))
+        args = (*flatten_args(message_ids), *options(idle=idle, time=time, retrycount=retrycount))
         args += flags(force=force, justid=justid)
         decode = None if justid else replies.entries
         return request("XCLAIM", name, groupname, consumername, min_idle_time, *args, decode=decode)
@@ -221,7 +228,7 @@ class StreamCommands(CommandSet[V]):
             *options(count=count),
             *flags(justid=justid),
         )
-        return request("XAUTOCLAIM", *args, decode=_second if justid else replies.autoclaimed)
+        return request("XAUTOCLAIM", *args, decode=_claimed_ids if justid else replies.autoclaim_result)
 
     @command
     def xgroup_create(
@@ -237,7 +244,7 @@ class StreamCommands(CommandSet[V]):
         With ``mkstream``, the stream is created if it does not exist.
         """
         args = flags(mkstream=mkstream) + options(entriesread=entries_read)
-        return request("XGROUP", "CREATE", name, groupname, id, *args, decode=replies.done)
+        return request("XGROUP", "CREATE", name, groupname, id, *args, decode=replies.as_bool)
 
     @command
     def xgroup_setid(
@@ -245,12 +252,12 @@ class StreamCommands(CommandSet[V]):
     ) -> Request[bool]:
         """Set a consumer group's last delivered ID, so that it continues after ``id``. Returns True."""
         args = options(entriesread=entries_read)
-        return request("XGROUP", "SETID", name, groupname, id, *args, decode=replies.done)
+        return request("XGROUP", "SETID", name, groupname, id, *args, decode=replies.as_bool)
 
     @command
     def xgroup_destroy(self, name: Argument, groupname: Argument) -> Request[bool]:
         """Delete a consumer group. Returns False if it did not exist."""
-        return request("XGROUP", "DESTROY", name, groupname, decode=replies.done)
+        return request("XGROUP", "DESTROY", name, groupname, decode=replies.as_bool)
 
     @command
     def xgroup_createconsumer(
@@ -267,19 +274,19 @@ class StreamCommands(CommandSet[V]):
     @command
     def xinfo_stream(self, name: Argument, full: bool = False) -> Request[dict[str, Any]]:
         """Return information about a stream. With ``full``, include its entries, groups and consumers."""
-        decode = replies.full_stream_facts if full else replies.stream_facts
+        decode = replies.full_stream_info if full else replies.stream_info
         return request("XINFO", "STREAM", name, *flags(full=full), decode=decode)
 
     @command
     def xinfo_groups(self, name: Argument) -> Request[list[dict[str, Any]]]:
         """Return information about each consumer group of a stream."""
-        return request("XINFO", "GROUPS", name, decode=replies.lists_of_facts)
+        return request("XINFO", "GROUPS", name, decode=replies.as_str_dicts)
 
     @command
     def xinfo_consumers(self, name: Argument, groupname: Argument) -> Request[list[dict[str, Any]]]:
         """Return information about each consumer in a group."""
-        return request("XINFO", "CONSUMERS", name, groupname, decode=replies.lists_of_facts)
+        return request("XINFO", "CONSUMERS", name, groupname, decode=replies.as_str_dicts)
 
 
-def _second(reply: Any) -> Any:
+def _claimed_ids(reply: Any) -> Any:
     return reply[1]

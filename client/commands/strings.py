@@ -8,21 +8,21 @@ from typing import Any, Literal, overload
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import (
     CommandArgs,
-    Moment,
-    Some,
-    Span,
+    Duration,
+    OneOrMany,
+    Timestamp,
+    check_mutually_exclusive,
     expiry,
     flags,
-    listed,
+    flatten_args,
+    flatten_mapping,
     milliseconds,
-    one_of,
     options,
-    pairs,
     seconds,
 )
 from pycluster.client.commands.building import request
 from pycluster.client.protocol.command_table import READ, WRITE, Access
-from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, V, command, renamed
+from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, V, command, keyword_aliases
 from pycluster.client.protocol.resp import Argument
 
 
@@ -30,7 +30,7 @@ class StringCommands(CommandSet[V]):
     """Commands on string values, including counters and conditional writes."""
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def get(self, key: Argument) -> Request[V | None]:
         """Return the value of a key, or None if the key does not exist."""
         return Request(("GET", key), key, READ)
@@ -40,14 +40,14 @@ class StringCommands(CommandSet[V]):
         self,
         key: Argument,
         value: Argument,
-        ex: Span | None = ...,
-        px: Span | None = ...,
+        ex: Duration | None = ...,
+        px: Duration | None = ...,
         nx: bool = ...,
         xx: bool = ...,
         keepttl: bool = ...,
         get: Literal[False] = ...,
-        exat: Moment | None = ...,
-        pxat: Moment | None = ...,
+        exat: Timestamp | None = ...,
+        pxat: Timestamp | None = ...,
         ifeq: Argument | None = ...,
         ifne: Argument | None = ...,
         ifdeq: str | bytes | None = ...,
@@ -58,34 +58,34 @@ class StringCommands(CommandSet[V]):
         self,
         key: Argument,
         value: Argument,
-        ex: Span | None = ...,
-        px: Span | None = ...,
+        ex: Duration | None = ...,
+        px: Duration | None = ...,
         nx: bool = ...,
         xx: bool = ...,
         keepttl: bool = ...,
         *,
         get: Literal[True],
-        exat: Moment | None = ...,
-        pxat: Moment | None = ...,
+        exat: Timestamp | None = ...,
+        pxat: Timestamp | None = ...,
         ifeq: Argument | None = ...,
         ifne: Argument | None = ...,
         ifdeq: str | bytes | None = ...,
         ifdne: str | bytes | None = ...,
     ) -> Request[V | None]: ...
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def set(
         self,
         key: Argument,
         value: Argument,
-        ex: Span | None = None,
-        px: Span | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
         nx: bool = False,
         xx: bool = False,
         keepttl: bool = False,
         get: bool = False,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         ifeq: Argument | None = None,
         ifne: Argument | None = None,
         ifdeq: str | bytes | None = None,
@@ -122,11 +122,11 @@ class StringCommands(CommandSet[V]):
         if xx:
             args += ("XX",)
         if not (nx or get) and ifeq is None and ifne is None and ifdeq is None and ifdne is None:
-            return Request(args, key, Access.IDEMPOTENT, replies.done)
+            return Request(args, key, Access.IDEMPOTENT, replies.as_bool)
         conditions = {"ifeq": ifeq, "ifne": ifne, "ifdeq": ifdeq, "ifdne": ifdne}
-        one_of(nx=nx, xx=xx, **conditions)
+        check_mutually_exclusive(nx=nx, xx=xx, **conditions)
         args += options(**conditions) + flags(nx=nx, get=get)
-        return Request(args, key, WRITE, None if get else replies.done)
+        return Request(args, key, WRITE, None if get else replies.as_bool)
 
     @command
     def set_and_get(
@@ -134,10 +134,10 @@ class StringCommands(CommandSet[V]):
         key: Argument,
         value: Argument,
         *,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         keepttl: bool = False,
         nx: bool = False,
         xx: bool = False,
@@ -157,10 +157,10 @@ class StringCommands(CommandSet[V]):
         expected: Argument,
         value: Argument,
         *,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         keepttl: bool = False,
     ) -> Request[bool]:
         """Atomically set a key only if its current value equals ``expected`` (SET with IFEQ).
@@ -169,14 +169,14 @@ class StringCommands(CommandSet[V]):
             True if the key was set, False if it had a different value or did not exist.
         """
         args: CommandArgs = expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
-        return Request(("SET", key, value, "IFEQ", expected, *args), key, WRITE, replies.done)
+        return Request(("SET", key, value, "IFEQ", expected, *args), key, WRITE, replies.as_bool)
 
     @command
     def compare_and_delete(self, key: Argument, expected: Argument) -> Request[bool]:
         """Atomically delete a key only if its value equals ``expected`` (DELIFEQ). Returns True if
         deleted.
         """
-        return Request(("DELIFEQ", key, expected), key, WRITE, replies.done)
+        return Request(("DELIFEQ", key, expected), key, WRITE, replies.as_bool)
 
     @command
     def delex(
@@ -193,7 +193,7 @@ class StringCommands(CommandSet[V]):
         works with pycluster and Valkey.
         """
         conditions = {"ifeq": ifeq, "ifne": ifne, "ifdeq": ifdeq, "ifdne": ifdne}
-        one_of(**conditions)
+        check_mutually_exclusive(**conditions)
         return request("DELEX", name, *options(**conditions))
 
     @command
@@ -205,44 +205,44 @@ class StringCommands(CommandSet[V]):
         return request("DIGEST", name)
 
     @command
-    @renamed(name="key")
-    def setex(self, key: Argument, time: Span, value: Argument) -> Request[bool]:
+    @keyword_aliases(name="key")
+    def setex(self, key: Argument, time: Duration, value: Argument) -> Request[bool]:
         """Set a key with a time to live of ``time`` seconds, and return True."""
-        return request("SETEX", key, seconds(time), value, decode=replies.done)
+        return request("SETEX", key, seconds(time), value, decode=replies.as_bool)
 
     @command
-    @renamed(name="key")
-    def psetex(self, key: Argument, time_ms: Span, value: Argument) -> Request[bool]:
+    @keyword_aliases(name="key")
+    def psetex(self, key: Argument, time_ms: Duration, value: Argument) -> Request[bool]:
         """Set a key with a time to live of ``time_ms`` milliseconds, and return True."""
-        return request("PSETEX", key, milliseconds(time_ms), value, decode=replies.done)
+        return request("PSETEX", key, milliseconds(time_ms), value, decode=replies.as_bool)
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def setnx(self, key: Argument, value: Argument) -> Request[bool]:
         """Set a key only if it does not exist. Returns True if it was set."""
-        return request("SETNX", key, value, decode=replies.done)
+        return request("SETNX", key, value, decode=replies.as_bool)
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def getset(self, key: Argument, value: Argument) -> Request[V | None]:
         """Set a key and return its previous value, or None if it did not exist."""
         return request("GETSET", key, value)
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def getdel(self, key: Argument) -> Request[V | None]:
         """Delete a key and return its value, or None if it did not exist."""
         return Request(("GETDEL", key), key, WRITE)
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def getex(
         self,
         key: Argument,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         persist: bool = False,
     ) -> Request[V | None]:
         """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
@@ -253,49 +253,53 @@ class StringCommands(CommandSet[V]):
         return Request(args, key, Access.IDEMPOTENT if repeatable else WRITE)
 
     @command
-    def mget(self, keys: Some, *args: Argument) -> SplitRequest[list[V | None]]:
+    def mget(self, keys: OneOrMany, *args: Argument) -> SplitRequest[list[V | None]]:
         """Return the values of the keys in the order given, with None for each missing key.
 
         Sends one MGET per hash slot, to all nodes concurrently, so the read is not atomic across slots.
         """
-        return SplitRequest("MGET", [(key,) for key in listed(keys, args)], READ, replies.in_order)
+        return SplitRequest(
+            "MGET", [(key,) for key in flatten_args(keys, args)], READ, replies.merge_in_order
+        )
 
     @command
-    @renamed(mapping="values")
+    @keyword_aliases(mapping="values")
     def mset(self, values: Mapping[str, Argument] | Mapping[bytes, Argument]) -> SplitRequest[None]:
         """Set multiple keys from a mapping.
 
         Sends one MSET per hash slot, to all nodes concurrently, so the write is not atomic across slots. If
         some nodes fail, the keys on the other nodes are still set.
         """
-        return SplitRequest("MSET", list(values.items()), Access.IDEMPOTENT, replies.all_done)
+        return SplitRequest("MSET", list(values.items()), Access.IDEMPOTENT, replies.discard_parts)
 
     @command
-    def mget_nonatomic(self, keys: Some, *args: Argument) -> SplitRequest[list[V | None]]:
+    def mget_nonatomic(self, keys: OneOrMany, *args: Argument) -> SplitRequest[list[V | None]]:
         """Return the values of the keys in the order given. This is an alias of :meth:`mget`."""
-        return SplitRequest("MGET", [(key,) for key in listed(keys, args)], READ, replies.in_order)
+        return SplitRequest(
+            "MGET", [(key,) for key in flatten_args(keys, args)], READ, replies.merge_in_order
+        )
 
     @command
     def mset_nonatomic(
         self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]
     ) -> SplitRequest[list[bool]]:
         """Set multiple keys like :meth:`mset`. Returns a list with True for each MSET that was sent."""
-        return SplitRequest("MSET", list(mapping.items()), Access.IDEMPOTENT, replies.each_done)
+        return SplitRequest("MSET", list(mapping.items()), Access.IDEMPOTENT, replies.true_per_part)
 
     @command
     def msetnx(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> Request[bool]:
         """Set multiple keys in one slot only if none of them exists. Returns True if they were set."""
-        return request("MSETNX", *pairs(mapping), decode=replies.done)
+        return request("MSETNX", *flatten_mapping(mapping), decode=replies.as_bool)
 
     @command
     def msetex(
         self,
         mapping: Mapping[str, Argument] | Mapping[bytes, Argument],
         data_persist_option: str | None = None,
-        ex: Span | None = None,
-        px: Span | None = None,
-        exat: Moment | None = None,
-        pxat: Moment | None = None,
+        ex: Duration | None = None,
+        px: Duration | None = None,
+        exat: Timestamp | None = None,
+        pxat: Timestamp | None = None,
         keepttl: bool = False,
     ) -> Request[int]:
         """Set multiple keys in one slot together with their expiry. Returns 1 if they were set, otherwise 0.
@@ -306,7 +310,7 @@ class StringCommands(CommandSet[V]):
         option = getattr(data_persist_option, "value", data_persist_option)
         args: CommandArgs = () if option is None else (option,)
         args += expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
-        return request("MSETEX", len(mapping), *pairs(mapping), *args)
+        return request("MSETEX", len(mapping), *flatten_mapping(mapping), *args)
 
     @command
     def lcs(
@@ -324,28 +328,28 @@ class StringCommands(CommandSet[V]):
         """
         args: CommandArgs = flags(len=len, idx=idx) + options(minmatchlen=minmatchlen or None)
         args += flags(withmatchlen=withmatchlen)
-        return request("LCS", key1, key2, *args, decode=replies.maps_in_turns if idx else None)
+        return request("LCS", key1, key2, *args, decode=replies.flatten_maps if idx else None)
 
     @command
-    @renamed(name="key", amount="by")
+    @keyword_aliases(name="key", amount="by")
     def incr(self, key: Argument, by: int = 1) -> Request[int]:
         """Increment an integer by ``by`` and return the new value. A missing key counts as 0."""
         return Request(("INCRBY", key, by), key, WRITE, replies.integer)
 
     @command
-    @renamed(name="key", amount="by")
+    @keyword_aliases(name="key", amount="by")
     def incrby(self, key: Argument, by: int = 1) -> Request[int]:
         """Increment an integer by ``by`` and return the new value. This is an alias of :meth:`incr`."""
         return Request(("INCRBY", key, by), key, WRITE, replies.integer)
 
     @command
-    @renamed(name="key", amount="by")
+    @keyword_aliases(name="key", amount="by")
     def decr(self, key: Argument, by: int = 1) -> Request[int]:
         """Decrement an integer by ``by`` and return the new value. A missing key counts as 0."""
         return Request(("DECRBY", key, by), key, WRITE, replies.integer)
 
     @command
-    @renamed(name="key", amount="by")
+    @keyword_aliases(name="key", amount="by")
     def decrby(self, key: Argument, by: int = 1) -> Request[int]:
         """Decrement an integer by ``by`` and return the new value. This is an alias of :meth:`decr`."""
         return Request(("DECRBY", key, by), key, WRITE, replies.integer)
@@ -356,7 +360,7 @@ class StringCommands(CommandSet[V]):
         return Request(("INCRBYFLOAT", key, by), key, WRITE, replies.number)
 
     @command
-    @renamed(name="key", amount="by")
+    @keyword_aliases(name="key", amount="by")
     def incrbyfloat(self, key: Argument, by: float = 1.0) -> Request[float]:
         """Increment a number by the float ``by`` and return the new value, like :meth:`incr_float`."""
         return Request(("INCRBYFLOAT", key, by), key, WRITE, replies.number)
@@ -367,7 +371,7 @@ class StringCommands(CommandSet[V]):
         return Request(("APPEND", key, value), key, WRITE, replies.integer)
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def strlen(self, key: Argument) -> Request[int]:
         """Return the length of a string in bytes, or 0 if the key does not exist."""
         return Request(("STRLEN", key), key, READ, replies.integer)
@@ -378,13 +382,13 @@ class StringCommands(CommandSet[V]):
         return Request(("GETRANGE", key, start, end), key, READ)
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def substr(self, key: Argument, start: int, end: int = -1) -> Request[V]:
         """Return the bytes from ``start`` to ``end``, inclusive. This is the old name of :meth:`getrange`."""
         return request("SUBSTR", key, start, end)
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def setrange(self, key: Argument, offset: int, value: Argument) -> Request[int]:
         """Overwrite part of a string, starting at ``offset``, and return the new length.
 
@@ -393,13 +397,13 @@ class StringCommands(CommandSet[V]):
         return Request(("SETRANGE", key, offset, value), key, Access.IDEMPOTENT, replies.integer)
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def getbit(self, key: Argument, offset: int) -> Request[int]:
         """Return the bit (0 or 1) at ``offset`` in a string."""
         return request("GETBIT", key, offset)
 
     @command
-    @renamed(name="key")
+    @keyword_aliases(name="key")
     def setbit(self, key: Argument, offset: int, value: int) -> Request[int]:
         """Set or clear the bit at ``offset`` and return its previous value."""
         return request("SETBIT", key, offset, int(bool(value)))
@@ -412,7 +416,7 @@ class StringCommands(CommandSet[V]):
 
         The offsets are in bytes, or in bits with ``mode="BIT"``.
         """
-        return request("BITCOUNT", key, *_given(start, end, mode))
+        return request("BITCOUNT", key, *_without_none(start, end, mode))
 
     @command
     def bitpos(
@@ -424,7 +428,7 @@ class StringCommands(CommandSet[V]):
         mode: str | None = None,
     ) -> Request[int]:
         """Return the position of the first bit that equals ``bit``, or -1 if there is none."""
-        return request("BITPOS", key, bit, *_given(start, end, mode))
+        return request("BITPOS", key, bit, *_without_none(start, end, mode))
 
     @command
     def bitop(self, operation: str, dest: Argument, *keys: Argument) -> Request[int]:
@@ -448,8 +452,8 @@ class StringCommands(CommandSet[V]):
     @command
     def pfmerge(self, dest: Argument, *sources: Argument) -> Request[bool]:
         """Merge the source HyperLogLogs into ``dest`` and return True."""
-        return request("PFMERGE", dest, *sources, decode=replies.done)
+        return request("PFMERGE", dest, *sources, decode=replies.as_bool)
 
 
-def _given(*args: Argument | None) -> Iterable[Argument]:
+def _without_none(*args: Argument | None) -> Iterable[Argument]:
     return (arg for arg in args if arg is not None)

@@ -12,8 +12,8 @@ import anyio
 
 from pycluster.client.address import Address
 from pycluster.client.connections.channel import Channel
-from pycluster.client.connections.dialing import Dialer, numeric, resolve_error
-from pycluster.client.connections.handshake import greet
+from pycluster.client.connections.dialing import Dialer, resolve_error, resolve_numeric
+from pycluster.client.connections.handshake import handshake_steps
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -47,41 +47,43 @@ class AsyncConnection(Channel):
 
         Raises:
             ConnectionFailedError: the node is not listening, timed out, or refused the connection.
-            AuthenticationError, LoadingError: see :func:`~pycluster.client.connections.handshake.greet`.
+            AuthenticationError, LoadingError: see :func:`~pycluster.client.connections.handshake.handshake_steps`.
         """
-        left_s = anyio.current_effective_deadline() - anyio.current_time()
-        limit_s = min(left_s / 2, options.connect_timeout_s)
+        remaining_s = anyio.current_effective_deadline() - anyio.current_time()
+        limit_s = min(remaining_s / 2, options.connect_timeout_s)
         with anyio.move_on_after(limit_s):
-            if near := await cls._open_near(address, options):
-                return near
-            connection = await cls._begin(await _connect(address), address, options)
+            if unix_connection := await cls._open_unix(address, options):
+                return unix_connection
+            connection = await cls._from_socket(await _connect(address), address, options)
             # The handshake may have just revealed the node's Unix socket.
-            if near := await cls._open_near(address, options):
+            if unix_connection := await cls._open_unix(address, options):
                 connection.close()
-                return near
+                return unix_connection
             return connection
         raise ConnectionFailedError(address, f"no connection within {limit_s:.3g} s")
 
     @classmethod
-    async def _open_near(cls, address: Address, options: ClientOptions) -> AsyncConnection | None:
+    async def _open_unix(cls, address: Address, options: ClientOptions) -> AsyncConnection | None:
         """Connect over the node's Unix socket. Return None if no working Unix socket is known."""
         sock = options.known_sockets.connect(address)
         if sock is None:
             return None
         try:
-            return await cls._begin(sock, address, options)
+            return await cls._from_socket(sock, address, options)
         except ClusterError:
             options.known_sockets.forget(address)
             return None
 
     @classmethod
-    async def _begin(cls, sock: socket.socket, address: Address, options: ClientOptions) -> AsyncConnection:
+    async def _from_socket(
+        cls, sock: socket.socket, address: Address, options: ClientOptions
+    ) -> AsyncConnection:
         """Perform the handshake on a connected socket. Close the socket on failure."""
         try:
             if options.ssl_context is not None:
-                sock = await _secure(sock, address, options.ssl_context)
+                sock = await _start_tls(sock, address, options.ssl_context)
             connection = cls(sock, address, options)
-            await connection._greet(options)
+            await connection._handshake(options)
         except ConnectionLostError as exc:
             sock.close()
             raise ConnectionFailedError(address, f"handshake failed: {exc}") from exc
@@ -90,14 +92,14 @@ class AsyncConnection(Channel):
             raise
         return connection
 
-    async def _greet(self, options: ClientOptions) -> None:
-        greeting = greet(options, self.address, own_address(self._socket))
-        commands = next(greeting)
+    async def _handshake(self, options: ClientOptions) -> None:
+        steps = handshake_steps(options, self.address, own_address(self._socket))
+        commands = next(steps)
         while True:
             await self.write(b"".join(map(pack, commands)))
             replies = [await self.read(binary=False) for _ in commands]
             try:
-                commands = greeting.send(replies)
+                commands = steps.send(replies)
             except StopIteration as stop:
                 self.protocol = stop.value
                 return
@@ -126,28 +128,28 @@ class AsyncConnection(Channel):
             if sent == len(payload):
                 await self._read_replies(binary, replies)
                 return
-            with unwrapped():
+            with unwrap_exception_group():
                 async with anyio.create_task_group() as group:
-                    failed: list[ClusterError] = []
-                    group.start_soon(self._write_rest, memoryview(payload)[sent:], failed)
+                    errors: list[ClusterError] = []
+                    group.start_soon(self._write_rest, memoryview(payload)[sent:], errors)
                     try:
                         await self._read_replies(binary, replies)
                     except ClusterError as exc:
-                        failed.append(exc)
+                        errors.append(exc)
                         group.cancel_scope.cancel()
-            if failed:
-                raise failed[0]
+            if errors:
+                raise errors[0]
         except ConnectionFailedError as exc:
             if len(binary) == 1:
                 raise
             # In a pipeline, the first commands may already have been sent in full.
             raise ConnectionLostError(exc.address, exc.reason) from exc
 
-    async def _write_rest(self, payload: memoryview, failed: list[ClusterError]) -> None:
+    async def _write_rest(self, payload: memoryview, errors: list[ClusterError]) -> None:
         try:
             await self.write(payload)
         except ConnectionFailedError as exc:
-            failed.append(exc)  # the reader hits the same error after reading the remaining replies
+            errors.append(exc)  # the reader hits the same error after reading the remaining replies
 
     async def write(self, payload: bytes | memoryview) -> None:
         """Send all of ``payload``. Raises ConnectionFailedError."""
@@ -164,7 +166,7 @@ class AsyncConnection(Channel):
             self.receive()
         return reply
 
-    async def tell(self, payload: bytes, timeout_ms: int) -> None:
+    async def write_with_timeout(self, payload: bytes, timeout_ms: int) -> None:
         """Send all of ``payload`` within the timeout. Raises ConnectionFailedError or
         DeadlineExceededError.
         """
@@ -172,13 +174,13 @@ class AsyncConnection(Channel):
             return await self.write(payload)
         raise DeadlineExceededError("the command to be sent", self.address, maybe_executed=False)
 
-    async def converse(self, commands: Sequence[Sequence[Argument]], timeout_ms: int) -> list[Any]:
+    async def call_many(self, commands: Sequence[Sequence[Argument]], timeout_ms: int) -> list[Any]:
         """Pipeline ``commands`` and return their replies in order, including error replies.
 
         Raises DeadlineExceededError and the same errors as :meth:`call`.
         """
         end_s = anyio.current_time() + timeout_ms / 1_000
-        await self.tell(b"".join(map(pack, commands)), timeout_ms)
+        await self.write_with_timeout(b"".join(map(pack, commands)), timeout_ms)
         with anyio.CancelScope(deadline=end_s):
             return [await self.read(binary=False) for _ in commands]
         raise DeadlineExceededError("the reply", self.address, maybe_executed=True)
@@ -199,7 +201,7 @@ class AsyncConnection(Channel):
 
 
 @contextlib.contextmanager
-def unwrapped() -> Iterator[None]:
+def unwrap_exception_group() -> Iterator[None]:
     """Unwrap a task group's exception group and raise its first exception instead.
 
     Only an exception from a signal handler can escape the client's task groups, and callers catch that
@@ -214,13 +216,13 @@ def unwrapped() -> Iterator[None]:
         raise cause from None
 
 
-async def _secure(sock: socket.socket, address: Address, context: ssl.SSLContext) -> socket.socket:
+async def _start_tls(sock: socket.socket, address: Address, context: ssl.SSLContext) -> socket.socket:
     """Perform the TLS handshake on the socket. Raises TlsError or ConnectionFailedError."""
     from pycluster.client.connections.tls import SSLError, TlsSocket  # lazy: OpenSSL is slow to load
 
     tls = TlsSocket(sock, context, address.host)
     try:
-        while not tls.shake_hands():
+        while not tls.do_handshake():
             await anyio.wait_readable(sock)
     except SSLError as exc:
         raise TlsError(address, str(exc)) from exc
@@ -232,12 +234,12 @@ async def _secure(sock: socket.socket, address: Address, context: ssl.SSLContext
 async def _connect(address: Address) -> socket.socket:
     """Return a connected, non-blocking socket. Raises ConnectionFailedError."""
     try:
-        found = numeric(address) or await anyio.getaddrinfo(
+        address_infos = resolve_numeric(address) or await anyio.getaddrinfo(
             address.host, address.port, type=socket.SOCK_STREAM
         )
     except (OSError, UnicodeError) as exc:
         raise resolve_error(address, exc) from exc
-    with Dialer(address, found) as dialer:
+    with Dialer(address, address_infos) as dialer:
         while (sock := dialer.advance(now_ms := monotonic_ms())) is None:
             until_next_ms = dialer.wait_ms(now_ms)
             with anyio.move_on_after(math.inf if until_next_ms is None else until_next_ms / 1_000):

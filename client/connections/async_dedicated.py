@@ -27,7 +27,7 @@ class AsyncDedicatedConnection:
     def __init__(self, connection: AsyncConnection, options: ClientOptions) -> None:
         self._connection = connection
         self._options = options
-        connection.keep_pushes()
+        connection.enable_push_queue()
 
     @property
     def address(self) -> Address:
@@ -64,7 +64,7 @@ class AsyncDedicatedConnection:
         """Pipeline ``commands`` and return their replies in order. Error replies are returned, not raised."""
         # Even if the pipeline was only partly sent, its first commands may have been executed.
         try:
-            return await self._connection.converse(commands, self._options.limit_ms(timeout_s))
+            return await self._connection.call_many(commands, self._options.limit_ms(timeout_s))
         except ConnectionFailedError as exc:
             if len(commands) == 1:
                 raise
@@ -75,7 +75,7 @@ class AsyncDedicatedConnection:
 
     async def send(self, *args: Argument) -> None:
         """Send a command whose replies arrive as push messages, such as SUBSCRIBE."""
-        await self._connection.tell(pack(args), self._options.timeout_ms)
+        await self._connection.write_with_timeout(pack(args), self._options.timeout_ms)
 
     async def next_push(self, timeout_s: float) -> list[Any] | None:
         """Return the next push message, such as ``[b"invalidate", [b"key"]]``, or None on timeout.
@@ -87,7 +87,7 @@ class AsyncDedicatedConnection:
 
     async def aclose(self) -> None:
         """Close the connection. A task that is waiting for a message gets ConnectionLostError."""
-        self._connection.hang_up()
+        self._connection.shutdown()
 
     async def __aenter__(self) -> Self:
         return self

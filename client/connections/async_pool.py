@@ -12,7 +12,7 @@ import attrs
 from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.entries import PoolEntries, PoolEntry
-from pycluster.client.connections.pool import IDLE_TRUSTED_MS
+from pycluster.client.connections.pool import IDLE_CHECK_AFTER_MS
 from pycluster.client.errors import FREE_CONNECTION, ConnectionFailedError, DeadlineExceededError
 from pycluster.client.events import Reconnected
 from pycluster.client.options import ClientOptions
@@ -51,14 +51,14 @@ class AsyncConnectionPool:
             ConnectionFailedError: connecting failed, or the pool is closed because its node left the cluster.
             AuthenticationError, LoadingError: see :meth:`AsyncConnection.open`.
         """
-        if self._waiters or not self._entries.take(borrowed):
+        if self._waiters or not self._entries.try_acquire(borrowed):
             await self._wait(borrowed)
         if self._closed:
             raise ConnectionFailedError(self.address, "the connection pool is closed")
         entry = borrowed[0]
         connection = entry.connection
         if connection is None or not (
-            now_ms - connection.used_at_ms <= IDLE_TRUSTED_MS or connection.is_usable()
+            now_ms - connection.used_at_ms <= IDLE_CHECK_AFTER_MS or connection.is_usable()
         ):
             self._broken |= connection is not None
             entry.close()
@@ -69,13 +69,13 @@ class AsyncConnectionPool:
         connection.used_at_ms = now_ms
         return connection
 
-    async def converse(self, borrowed: AsyncBorrowed, commands: Sequence[Sequence[Argument]]) -> list[Any]:
+    async def call_many(self, borrowed: AsyncBorrowed, commands: Sequence[Sequence[Argument]]) -> list[Any]:
         """Pipeline ``commands`` within the command timeout and return their replies, including error replies.
 
         Uses the connection in ``borrowed``, acquiring one first if necessary, and leaves it there.
 
         Raises:
-            ClusterError: see :meth:`acquire` and :meth:`AsyncConnection.converse`.
+            ClusterError: see :meth:`acquire` and :meth:`AsyncConnection.call_many`.
         """
         start_s = anyio.current_time()
         if not borrowed:
@@ -85,8 +85,8 @@ class AsyncConnectionPool:
                 raise DeadlineExceededError(FREE_CONNECTION, self.address, maybe_executed=False)
         connection = borrowed[0].connection
         assert connection is not None
-        spent_ms = int((anyio.current_time() - start_s) * 1_000)
-        return await connection.converse(commands, self._options.timeout_ms - spent_ms)
+        elapsed_ms = int((anyio.current_time() - start_s) * 1_000)
+        return await connection.call_many(commands, self._options.timeout_ms - elapsed_ms)
 
     async def _wait(self, borrowed: AsyncBorrowed) -> None:
         """Wait for a free entry. Waiters are served in FIFO order."""
@@ -99,19 +99,19 @@ class AsyncConnectionPool:
                 self._waiters.remove(waiter)
 
     def _serve_waiters(self) -> None:
-        while self._waiters and self._entries.take(self._waiters[0].borrowed):
+        while self._waiters and self._entries.try_acquire(self._waiters[0].borrowed):
             self._waiters.popleft().served.set()
 
     def release(self, borrowed: AsyncBorrowed) -> None:
         """Return a connection to the pool. All of its replies must have been read."""
         if self._closed:
-            self._entries.clear(borrowed)
+            self._entries.discard(borrowed)
         else:
-            self._entries.give_back(borrowed)
+            self._entries.release(borrowed)
 
     def discard(self, borrowed: AsyncBorrowed) -> None:
         """Close the borrowed connection, if any, so that it is not reused."""
-        self._entries.clear(borrowed)
+        self._entries.discard(borrowed)
 
     def drop_idle(self) -> None:
         """Close idle connections. Called when one connection fails, because the rest have probably failed

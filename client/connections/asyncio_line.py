@@ -7,12 +7,12 @@ from collections import deque
 from typing import Any
 
 from pycluster.client.connections.async_connection import AsyncConnection
-from pycluster.client.connections.line import LOOK_MS, Call, Line
+from pycluster.client.connections.line import TIMEOUT_CHECK_INTERVAL_MS, Call, Multiplexer
 from pycluster.client.errors import ClusterError
 
 
-class AsyncioLine(Line):
-    """The asyncio implementation of :class:`~pycluster.client.connections.line.Line`. Each call waits on a
+class AsyncioMultiplexer(Multiplexer):
+    """The asyncio implementation of :class:`~pycluster.client.connections.line.Multiplexer`. Each call waits on a
     future.
     """
 
@@ -20,35 +20,37 @@ class AsyncioLine(Line):
         self._loop = asyncio.get_running_loop()
         super().__init__(connection, timeout_ms)
         self._sending = False
-        self._answered: deque[tuple[asyncio.Future[Any], Any]] = deque()
+        self._completed: deque[tuple[asyncio.Future[Any], Any]] = deque()
         self._descriptor = connection.fileno()
-        self._loop.add_reader(self._descriptor, self._receive_for_all)
-        self._timer = self._loop.call_later(min(timeout_ms // 2, LOOK_MS) / 1_000, self._watch)
+        self._loop.add_reader(self._descriptor, self._on_readable)
+        self._timer = self._loop.call_later(
+            min(timeout_ms // 2, TIMEOUT_CHECK_INTERVAL_MS) / 1_000, self._on_timer
+        )
 
     def _now_ms(self) -> int:
         return int(self._loop.time() * 1_000)
 
-    def ask(self, call: Call) -> asyncio.Future[Any]:
-        self.begin(call)
-        return self.finish(call)
+    def request(self, call: Call) -> asyncio.Future[Any]:
+        self.submit(call)
+        return self.wait_reply(call)
 
-    def begin(self, call: Call) -> None:
+    def submit(self, call: Call) -> None:
         call.waiter = self._loop.create_future()
         self._enqueue(call)
         if self._sending:
             return
-        if self._waiting:
+        if self._in_flight:
             # Commands are in flight, so more may be queued in this loop iteration. Batch them in one write.
             self._loop.call_soon(self._send_all)
             self._sending = True
         else:
             self._send_all()
 
-    def finish(self, call: Call) -> asyncio.Future[Any]:
+    def wait_reply(self, call: Call) -> asyncio.Future[Any]:
         future: asyncio.Future[Any] = call.waiter
         return future
 
-    def forget(self, call: Call) -> None:
+    def cancel(self, call: Call) -> None:
         future: asyncio.Future[Any] = call.waiter
         if not future.cancel() and not future.cancelled():
             future.exception()  # suppresses asyncio's "exception was never retrieved" warning
@@ -58,18 +60,18 @@ class AsyncioLine(Line):
 
     def _send_all(self) -> None:
         self._sending = False
-        if self.ended and not self._queue:
+        if self.closed and not self._queue:
             return
-        if not self._send() and not self.ended:
+        if not self._send() and not self.closed:
             self._sending = True
             self._loop.add_writer(self._descriptor, self._send_rest)
 
     def _send_rest(self) -> None:
-        if self._send() and not self.ended:
+        if self._send() and not self.closed:
             self._loop.remove_writer(self._descriptor)
             self._sending = False
 
-    def _receive_for_all(self) -> None:
+    def _on_readable(self) -> None:
         try:
             self._receive()
             self._resume_all()
@@ -77,21 +79,21 @@ class AsyncioLine(Line):
             self._loop.call_soon(self._resume_all)
             raise
 
-    def _settle(self, call: Call, reply: Any) -> None:
-        self._answered.append((call.waiter, reply))
+    def _deliver(self, call: Call, reply: Any) -> None:
+        self._completed.append((call.waiter, reply))
 
     def _resume_all(self) -> None:
         """Resume the tasks whose replies have arrived, then send their next commands in one write."""
-        answered = self._answered
-        if not answered:
+        completed = self._completed
+        if not completed:
             return
         was_sending, self._sending = self._sending, True
         try:
-            while answered:
-                future, reply = answered[0]
+            while completed:
+                future, reply = completed[0]
                 if not future.done():
                     _resume(future, reply)
-                answered.popleft()
+                completed.popleft()
         finally:
             self._sending = was_sending
         if self._queue and not was_sending:
@@ -101,18 +103,18 @@ class AsyncioLine(Line):
         if not call.waiter.done():
             call.waiter.set_exception(error)
 
-    def _watch(self) -> None:
-        if not self.ended or self._waiting:  # keep checking until the last reply arrives
-            self._timer = self._loop.call_later(self._look() / 1_000, self._watch)
+    def _on_timer(self) -> None:
+        if not self.closed or self._in_flight:  # keep checking until the last reply arrives
+            self._timer = self._loop.call_later(self._check_timeouts() / 1_000, self._on_timer)
         if self._queue and not self._unsent:
             self._send_all()  # a signal handler's exception interrupted the send callback
 
-    def _hang_up(self) -> None:
+    def _close_socket(self) -> None:
         self._timer.cancel()
         if not self._loop.is_closed():
             self._loop.remove_reader(self._descriptor)
             self._loop.remove_writer(self._descriptor)
-        super()._hang_up()
+        super()._close_socket()
 
 
 def _resume(future: asyncio.Future[Any], reply: Any) -> None:

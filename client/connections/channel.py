@@ -13,7 +13,7 @@ from typing import Any, Final
 import hiredis
 
 from pycluster.client.address import Address
-from pycluster.client.connections.green import system_select
+from pycluster.client.connections.green import unpatched_select
 from pycluster.client.errors import ConnectionFailedError, ConnectionLostError, ProtocolError, ResponseError
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.resp import INCOMPLETE, ReplyParser
@@ -107,7 +107,7 @@ class Channel:
             reply = self._parser.next_reply(binary)
             while type(reply) is _PUSH:
                 if self._pushes is not None:
-                    self._keep(self._pushes, reply)
+                    self._queue_push(self._pushes, reply)
                 reply = self._parser.next_reply(binary)
         except _PARSER_ERRORS as exc:
             raise self._protocol_error(exc) from exc
@@ -115,7 +115,7 @@ class Channel:
 
     def _protocol_error(self, cause: Exception) -> ProtocolError:
         """Shut the connection down, because the stream cannot be resynchronized, and return the error."""
-        self.hang_up()
+        self.shutdown()
         reason = "a reply does not fit into memory" if isinstance(cause, MemoryError) else str(cause)
         return ProtocolError(self.address, reason)
 
@@ -137,20 +137,20 @@ class Channel:
                 replies.append(reply)
             return True
         # Fast path: thousands of replies may arrive at once, and only push messages need extra handling.
-        whole = self._parser.whole_replies()
+        parsed = self._parser.complete_replies()
         while missing := len(binary) - len(replies):
             received: list[Any] = []
             try:
-                received.extend(islice(whole, missing))
+                received.extend(islice(parsed, missing))
             except _PARSER_ERRORS as exc:
                 raise self._protocol_error(exc) from exc
             finally:
-                self._sort_out(received, replies)
+                self._filter_pushes(received, replies)
             if len(received) < missing:
                 return False
         return True
 
-    def _sort_out(self, received: list[Any], replies: list[Any]) -> None:
+    def _filter_pushes(self, received: list[Any], replies: list[Any]) -> None:
         """Append the ordinary replies in ``received`` to ``replies``, and queue or drop the push messages."""
         if _PUSH not in set(map(type, received)):
             replies += received
@@ -159,13 +159,13 @@ class Channel:
             if type(reply) is not _PUSH:
                 replies.append(reply)
             elif self._pushes is not None:
-                self._keep(self._pushes, reply)
+                self._queue_push(self._pushes, reply)
 
-    def keep_pushes(self) -> None:
+    def enable_push_queue(self) -> None:
         """Start queueing push messages for :meth:`next_push` instead of dropping them."""
         self._pushes = deque()
 
-    def _keep(self, pushes: deque[list[Any]], message: list[Any]) -> None:
+    def _queue_push(self, pushes: deque[list[Any]], message: list[Any]) -> None:
         if len(pushes) >= PUSHES_MAX:
             self.close()
             raise ConnectionLostError(
@@ -192,7 +192,7 @@ class Channel:
 
     def is_usable(self) -> bool:
         """Return whether an idle connection is still healthy: it has received neither data nor EOF."""
-        poller = system_select("poll")()
+        poller = unpatched_select("poll")()
         poller.register(self._socket, select.POLLIN)
         return not self._parser.has_data() and not poller.poll(0)
 
@@ -200,7 +200,7 @@ class Channel:
         """Return the socket's file descriptor."""
         return self._socket.fileno()
 
-    def hang_up(self) -> None:
+    def shutdown(self) -> None:
         """Shut down the socket, which wakes any thread or task waiting on it."""
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)

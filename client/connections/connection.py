@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from pycluster.client.address import Address
 from pycluster.client.connections.channel import LATE_RECEIVES_MAX, Channel
 from pycluster.client.connections.dialing import Dialer, resolve_error
-from pycluster.client.connections.green import is_green
-from pycluster.client.connections.handshake import greet
+from pycluster.client.connections.green import is_gevent_patched
+from pycluster.client.connections.handshake import handshake_steps
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -31,14 +31,14 @@ from pycluster.runtime import clock
 if TYPE_CHECKING:
     import ssl
 
-LATE_MS_MAX: Final = 10
+DEADLINE_SLACK_MS: Final = 10
 """How far a pipeline may overrun its deadline.
 
 Preparing the pipeline uses part of the timeout, but the kernel always waits for the full ``SO_RCVTIMEO``.
 """
 
 
-KERNEL_MS_MAX: Final = 1_000
+RECV_TIMEOUT_MS_MAX: Final = 1_000
 """Upper bound for ``SO_RCVTIMEO``. Longer waits continue with `poll`, whose overhead is negligible by
 then.
 """
@@ -55,17 +55,17 @@ class Connection(Channel):
     latency.
     """
 
-    __slots__ = ("_patience_ms",)
+    __slots__ = ("_recv_timeout_ms",)
 
     def __init__(self, sock: socket.socket, address: Address, options: ClientOptions) -> None:
         super().__init__(sock, address, options)
-        if is_green():  # gevent sockets ignore SO_RCVTIMEO and would block forever
-            self._patience_ms = FOREVER_MS
+        if is_gevent_patched():  # gevent sockets ignore SO_RCVTIMEO and would block forever
+            self._recv_timeout_ms = FOREVER_MS
             sock.settimeout(0.0)
             return
-        self._patience_ms = min(options.timeout_ms, KERNEL_MS_MAX)
+        self._recv_timeout_ms = min(options.timeout_ms, RECV_TIMEOUT_MS_MAX)
         sock.settimeout(None)
-        seconds, rest_ms = divmod(self._patience_ms, 1_000)
+        seconds, rest_ms = divmod(self._recv_timeout_ms, 1_000)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", seconds, rest_ms * 1_000))
 
     @classmethod
@@ -77,41 +77,41 @@ class Connection(Channel):
 
         Raises:
             ConnectionFailedError: the node is not listening, timed out, or refused the connection.
-            AuthenticationError, LoadingError: see :func:`~pycluster.client.connections.handshake.greet`.
+            AuthenticationError, LoadingError: see :func:`~pycluster.client.connections.handshake.handshake_steps`.
         """
         now_ms = clock.monotonic_ms()
         deadline_ms = now_ms + min((deadline_ms - now_ms) // 2, options.connect_timeout_ms)
-        if near := cls._open_near(address, options, deadline_ms):
-            return near
-        connection = cls._begin(_connect(address, deadline_ms), address, options, deadline_ms)
+        if unix_connection := cls._open_unix(address, options, deadline_ms):
+            return unix_connection
+        connection = cls._from_socket(_connect(address, deadline_ms), address, options, deadline_ms)
         # The handshake may have just revealed the node's Unix socket.
-        if near := cls._open_near(address, options, deadline_ms):
+        if unix_connection := cls._open_unix(address, options, deadline_ms):
             connection.close()
-            return near
+            return unix_connection
         return connection
 
     @classmethod
-    def _open_near(cls, address: Address, options: ClientOptions, deadline_ms: int) -> Connection | None:
+    def _open_unix(cls, address: Address, options: ClientOptions, deadline_ms: int) -> Connection | None:
         """Connect over the node's Unix socket. Return None if no working Unix socket is known."""
         sock = options.known_sockets.connect(address)
         if sock is None:
             return None
         try:
-            return cls._begin(sock, address, options, deadline_ms)
+            return cls._from_socket(sock, address, options, deadline_ms)
         except ClusterError:
             options.known_sockets.forget(address)
             return None
 
     @classmethod
-    def _begin(
+    def _from_socket(
         cls, sock: socket.socket, address: Address, options: ClientOptions, deadline_ms: int
     ) -> Connection:
         """Perform the handshake on a connected socket. Close the socket on failure."""
         try:
             if options.ssl_context is not None:
-                sock = _secure(sock, address, options.ssl_context, deadline_ms)
+                sock = _start_tls(sock, address, options.ssl_context, deadline_ms)
             connection = cls(sock, address, options)
-            connection._greet(options, deadline_ms)
+            connection._handshake(options, deadline_ms)
         except (ConnectionLostError, DeadlineExceededError) as exc:
             sock.close()
             raise ConnectionFailedError(address, f"handshake failed: {exc}") from exc
@@ -120,14 +120,14 @@ class Connection(Channel):
             raise
         return connection
 
-    def _greet(self, options: ClientOptions, deadline_ms: int) -> None:
-        greeting = greet(options, self.address, own_address(self._socket))
-        commands = next(greeting)
+    def _handshake(self, options: ClientOptions, deadline_ms: int) -> None:
+        steps = handshake_steps(options, self.address, own_address(self._socket))
+        commands = next(steps)
         while True:
             self.write(b"".join(map(pack, commands)), deadline_ms=deadline_ms)
             replies = [self.read(binary=False, deadline_ms=deadline_ms) for _ in commands]
             try:
-                commands = greeting.send(replies)
+                commands = steps.send(replies)
             except StopIteration as stop:
                 self.protocol = stop.value
                 return
@@ -144,7 +144,7 @@ class Connection(Channel):
         sent = self.send_some(payload)
         if sent != len(payload):
             self._write_rest(payload, sent, deadline_ms)
-        if deadline_ms - now_ms >= self._patience_ms:
+        if deadline_ms - now_ms >= self._recv_timeout_ms:
             self.receive(0)  # safe to block: SO_RCVTIMEO expires no later than the deadline
         reply = self.next_reply(binary)
         return self.read(binary=binary, deadline_ms=deadline_ms) if reply is INCOMPLETE else reply
@@ -166,16 +166,16 @@ class Connection(Channel):
         """Read the next reply. Raises the same errors as :meth:`call`."""
         late_count = 0
         while (reply := self.next_reply(binary)) is INCOMPLETE:
-            late_count = self._receive_by(deadline_ms, late_count)
+            late_count = self._receive_until(deadline_ms, late_count)
         return reply
 
-    def tell(self, payload: bytes, timeout_ms: int) -> None:
+    def write_with_timeout(self, payload: bytes, timeout_ms: int) -> None:
         """Send all of ``payload`` within the timeout. Raises ConnectionFailedError or
         DeadlineExceededError.
         """
         self.write(payload, deadline_ms=clock.monotonic_ms() + timeout_ms)
 
-    def converse(self, commands: Sequence[Sequence[Argument]], timeout_ms: int) -> list[Any]:
+    def call_many(self, commands: Sequence[Sequence[Argument]], timeout_ms: int) -> list[Any]:
         """Pipeline ``commands`` and return their replies in order, including error replies.
 
         Raises the same errors as :meth:`call`.
@@ -202,13 +202,13 @@ class Connection(Channel):
         """
         if self.next_replies(binary, replies):
             return
-        if deadline_ms - clock.monotonic_ms() >= self._patience_ms - LATE_MS_MAX:
+        if deadline_ms - clock.monotonic_ms() >= self._recv_timeout_ms - DEADLINE_SLACK_MS:
             self.receive(0)  # as in `call`: polling first would double the cost of waiting
         late_count = 0
         while not self.next_replies(binary, replies):
-            late_count = self._receive_by(deadline_ms, late_count)
+            late_count = self._receive_until(deadline_ms, late_count)
 
-    def _receive_by(self, deadline_ms: int, late_count: int) -> int:
+    def _receive_until(self, deadline_ms: int, late_count: int) -> int:
         """Wait for data and receive it. Raises the same errors as :meth:`call`.
 
         `late_count` is the number of receives made after the deadline. Returns the updated count.
@@ -222,13 +222,13 @@ class Connection(Channel):
         """Wait for ``events`` on the socket. Return whether it became ready before the deadline."""
         poller = select.poll()
         poller.register(self._socket, events)
-        while (left_ms := deadline_ms - clock.monotonic_ms()) > POLL_MS_MAX:
+        while (remaining_ms := deadline_ms - clock.monotonic_ms()) > POLL_MS_MAX:
             if poller.poll(POLL_MS_MAX):
                 return True
-        return bool(poller.poll(max(left_ms, 0)))
+        return bool(poller.poll(max(remaining_ms, 0)))
 
 
-def _secure(
+def _start_tls(
     sock: socket.socket, address: Address, context: ssl.SSLContext, deadline_ms: int
 ) -> socket.socket:
     """Perform the TLS handshake on the socket. Raises TlsError or ConnectionFailedError."""
@@ -238,7 +238,7 @@ def _secure(
     poller = select.poll()
     poller.register(sock, select.POLLIN)
     try:
-        while not tls.shake_hands():
+        while not tls.do_handshake():
             if not poller.poll(max(deadline_ms - clock.monotonic_ms(), 0)):
                 raise ConnectionFailedError(address, os.strerror(errno.ETIMEDOUT))
     except SSLError as exc:
@@ -251,16 +251,16 @@ def _secure(
 def _connect(address: Address, deadline_ms: int) -> socket.socket:
     """Return a connected socket. Raises ConnectionFailedError."""
     try:
-        found = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
+        address_infos = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as exc:
         raise resolve_error(address, exc) from exc
-    with Dialer(address, found) as dialer:
+    with Dialer(address, address_infos) as dialer:
         poller = select.poll()
         poller.register(dialer, select.POLLIN)
         while (sock := dialer.advance(now_ms := clock.monotonic_ms())) is None:
             if now_ms >= deadline_ms:
                 raise ConnectionFailedError(address, os.strerror(errno.ETIMEDOUT))
             until_next_ms = dialer.wait_ms(now_ms)
-            left_ms = deadline_ms - now_ms
-            poller.poll(left_ms if until_next_ms is None else min(left_ms, until_next_ms))
+            remaining_ms = deadline_ms - now_ms
+            poller.poll(remaining_ms if until_next_ms is None else min(remaining_ms, until_next_ms))
         return sock

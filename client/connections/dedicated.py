@@ -28,7 +28,7 @@ class DedicatedConnection:
     def __init__(self, connection: Connection, options: ClientOptions) -> None:
         self._connection = connection
         self._options = options
-        connection.keep_pushes()
+        connection.enable_push_queue()
 
     @property
     def address(self) -> Address:
@@ -65,7 +65,7 @@ class DedicatedConnection:
         """Pipeline ``commands`` and return their replies in order. Error replies are returned, not raised."""
         # Even if the pipeline was only partly sent, its first commands may have been executed.
         try:
-            return self._connection.converse(commands, self._options.limit_ms(timeout_s))
+            return self._connection.call_many(commands, self._options.limit_ms(timeout_s))
         except ConnectionFailedError as exc:
             if len(commands) == 1:
                 raise
@@ -76,7 +76,7 @@ class DedicatedConnection:
 
     def send(self, *args: Argument) -> None:
         """Send a command whose replies arrive as push messages, such as SUBSCRIBE."""
-        self._connection.tell(pack(args), self._options.timeout_ms)
+        self._connection.write_with_timeout(pack(args), self._options.timeout_ms)
 
     def next_push(self, timeout_s: float) -> list[Any] | None:
         """Return the next push message, such as ``[b"invalidate", [b"key"]]``, or None on timeout.
@@ -88,7 +88,7 @@ class DedicatedConnection:
 
     def close(self) -> None:
         """Close the connection. A thread that is waiting for a message gets ConnectionLostError."""
-        self._connection.hang_up()
+        self._connection.shutdown()
 
     def __enter__(self) -> Self:
         return self

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final, Self
 
 from pycluster.client.address import Address
-from pycluster.client.connections.green import system_select
+from pycluster.client.connections.green import unpatched_select
 from pycluster.client.errors import ConnectionFailedError
 
 ATTEMPT_DELAY_MS: Final = 250
@@ -25,16 +25,16 @@ AddressInfo = tuple[int, int, int, str, Any]
 """One item of the list that ``getaddrinfo`` returns."""
 
 
-def in_turns(found: Iterable[AddressInfo]) -> list[AddressInfo]:
+def interleave_families(address_infos: Iterable[AddressInfo]) -> list[AddressInfo]:
     """Interleave IPv4 and IPv6 addresses, so that an unroutable address family costs only one attempt."""
     by_family: dict[int, list[AddressInfo]] = {}
-    for info in found:
+    for info in address_infos:
         by_family.setdefault(info[0], []).append(info)
-    turns = itertools.zip_longest(*by_family.values())
-    return [info for turn in turns for info in turn if info is not None]
+    rounds = itertools.zip_longest(*by_family.values())
+    return [info for group in rounds for info in group if info is not None]
 
 
-def numeric(address: Address) -> Sequence[AddressInfo]:
+def resolve_numeric(address: Address) -> Sequence[AddressInfo]:
     """Resolve a literal IP address without a DNS lookup. Return an empty list for a host name.
 
     Servers list their nodes by IP address. Event loops resolve names in a thread, which is slow when many
@@ -55,11 +55,11 @@ class Dialer:
     calls, wait until :meth:`fileno` is readable or :meth:`wait_ms` has elapsed.
     """
 
-    def __init__(self, address: Address, found: Sequence[AddressInfo]) -> None:
+    def __init__(self, address: Address, address_infos: Sequence[AddressInfo]) -> None:
         self._address = address
-        self._left = deque(in_turns(found))
+        self._untried = deque(interleave_families(address_infos))
         self._attempts: dict[int, socket.socket] = {}
-        self._poller: select.epoll = system_select("epoll")()
+        self._poller: select.epoll = unpatched_select("epoll")()
         self._next_ms = 0
         self._reason = "the host name resolved to no addresses"
 
@@ -77,7 +77,7 @@ class Dialer:
 
     def wait_ms(self, now_ms: int) -> int | None:
         """Return the time until the next attempt is due, or None if all attempts have been started."""
-        return max(self._next_ms - now_ms, 0) if self._left else None
+        return max(self._next_ms - now_ms, 0) if self._untried else None
 
     def advance(self, now_ms: int) -> socket.socket | None:
         """Start any attempts that are due. Return the connected, non-blocking socket, or None if still
@@ -93,9 +93,9 @@ class Dialer:
                 return self._attempts.pop(descriptor)
             self._attempts.pop(descriptor).close()
             self._fail(code, now_ms)
-        while self._left and now_ms >= self._next_ms:
+        while self._untried and now_ms >= self._next_ms:
             self._next_ms = now_ms + ATTEMPT_DELAY_MS
-            family, kind, protocol, _, target = self._left.popleft()
+            family, kind, protocol, _, target = self._untried.popleft()
             try:
                 attempt = socket.socket(family, kind, protocol)
             except OSError as exc:  # IPv6 is unavailable, or out of file descriptors

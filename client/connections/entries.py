@@ -28,10 +28,10 @@ class PoolEntry(Generic[C]):
 
     # Class-level defaults, so that `__del__` works even if `__init__` was interrupted.
     connection: C | None = None
-    _home: weakref.ref[PoolEntries[C]] | None = None
+    _pool: weakref.ref[PoolEntries[C]] | None = None
 
-    def __init__(self, home: weakref.ref[PoolEntries[C]]) -> None:
-        self._home = home
+    def __init__(self, pool: weakref.ref[PoolEntries[C]]) -> None:
+        self._pool = pool
 
     def close(self) -> None:
         """Close the entry's connection, if any."""
@@ -41,9 +41,9 @@ class PoolEntry(Generic[C]):
 
     def __del__(self) -> None:
         self.close()
-        home = None if self._home is None else self._home()
-        if home is not None:
-            home.replace_lost()
+        pool = None if self._pool is None else self._pool()
+        if pool is not None:
+            pool.replace_lost()
 
 
 class PoolEntries(Generic[C]):
@@ -62,7 +62,7 @@ class PoolEntries(Generic[C]):
         self._free: deque[PoolEntry[C]] = deque()
         self._free.extend(PoolEntry(weakref.ref(self)) for _ in range(count))
 
-    def take(self, borrowed: list[PoolEntry[C]]) -> bool:
+    def try_acquire(self, borrowed: list[PoolEntry[C]]) -> bool:
         """Move a free entry to ``borrowed``. Return False if none is free."""
         try:
             borrowed.append(self._free.pop())
@@ -70,7 +70,7 @@ class PoolEntries(Generic[C]):
             return False
         return True
 
-    def give_back(self, borrowed: list[PoolEntry[C]]) -> None:
+    def release(self, borrowed: list[PoolEntry[C]]) -> None:
         """Return the borrowed entry to the pool. Its connection, if any, must be reusable."""
         try:
             if borrowed[0].connection is None:
@@ -80,20 +80,20 @@ class PoolEntries(Generic[C]):
         finally:
             self._on_free()
 
-    def clear(self, borrowed: list[PoolEntry[C]]) -> None:
+    def discard(self, borrowed: list[PoolEntry[C]]) -> None:
         """Close the connection of the borrowed entry, if there is one, and return the entry to the pool."""
         if borrowed:
             borrowed[0].close()
-            self.give_back(borrowed)
+            self.release(borrowed)
 
     def close_free(self) -> None:
         """Close the connections of all free entries."""
         borrowed: list[PoolEntry[C]] = []
         for _ in range(len(self._free)):
-            if not self.take(borrowed):
+            if not self.try_acquire(borrowed):
                 return
             is_last = borrowed[0].connection is None
-            self.clear(borrowed)
+            self.discard(borrowed)
             if is_last:
                 return
 

@@ -25,12 +25,12 @@ def running_loop() -> Any:
     return trio.lowlevel.current_trio_token()
 
 
-def nowhere() -> bool:
-    """Return False. Stands in for the result of :func:`recognizer` until there is an event loop."""
+def no_loop_check() -> bool:
+    """Return False. Stands in for the result of :func:`make_loop_check` until there is an event loop."""
     return False
 
 
-def recognizer() -> Callable[[], bool]:
+def make_loop_check() -> Callable[[], bool]:
     """Return a predicate that checks whether it is being called from the event loop that is running now.
 
     Getting the running loop costs a system call in Python 3.11. The predicate avoids that call.

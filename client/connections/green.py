@@ -13,12 +13,12 @@ import sys
 from typing import Any
 
 
-def is_green() -> bool:
+def is_gevent_patched() -> bool:
     """Return whether gevent has monkey-patched the socket module."""
     return socket.socket.recv_into is not _socket.socket.recv_into
 
 
-def system_select(name: str) -> Any:
+def unpatched_select(name: str) -> Any:
     """Return the unpatched ``select.poll`` or ``select.epoll``, for non-blocking checks."""
     monkey = sys.modules.get("gevent.monkey")
     return getattr(select, name) if monkey is None else monkey.get_original("select", name)

@@ -8,16 +8,16 @@ from typing import Any, TypeAlias
 from pycluster.client.address import Address
 from pycluster.client.errors import AuthenticationError, ConnectionFailedError, LoadingError, ResponseError
 from pycluster.client.options import ClientOptions, ReadFrom
-from pycluster.client.unix_sockets import QUESTION
+from pycluster.client.unix_sockets import DISCOVERY_COMMAND
 from pycluster.runtime.member_login import INTERNAL_USER, new_login
 
-Greeting: TypeAlias = Generator[list[tuple[str | int, ...]], list[Any], int]
+HandshakeSteps: TypeAlias = Generator[list[tuple[str | int, ...]], list[Any], int]
 """A generator that yields batches of commands, receives their replies, and returns the protocol version."""
 
 LIBRARY_NAME = "pycluster"
 
 
-def greet(options: ClientOptions, address: Address, own_address: str = "") -> Greeting:
+def handshake_steps(options: ClientOptions, address: Address, own_address: str = "") -> HandshakeSteps:
     """Negotiate the protocol and authenticate.
 
     Tries RESP3 first and falls back to RESP2 if the server does not support HELLO or version 3. A node on the
@@ -33,7 +33,7 @@ def greet(options: ClientOptions, address: Address, own_address: str = "") -> Gr
     if options.password is not None:
         login = ("AUTH", options.username or "default", options.password)
     if options.username == INTERNAL_USER:
-        yield from _log_in_as_member(options.password or "")
+        yield from _authenticate_internal(options.password or "")
         login = ()
     protocol = 2
     if options.protocol == 3:
@@ -41,32 +41,32 @@ def greet(options: ClientOptions, address: Address, own_address: str = "") -> Gr
         if not isinstance(reply, ResponseError):
             protocol = 3
         elif reply.code != "NOPROTO" and not reply.message.lower().startswith("err unknown command"):
-            raise _refusal(reply, address)
-    needed: list[tuple[str | int, ...]] = []
+            raise _handshake_error(reply, address)
+    required: list[tuple[str | int, ...]] = []
     if protocol == 2 and login:
         # Use the password-only form where possible, because servers that predate ACLs support it too.
-        needed.append(login if options.username else ("AUTH", login[-1]))
+        required.append(login if options.username else ("AUTH", login[-1]))
     if options.database:
-        needed.append(("SELECT", options.database))
+        required.append(("SELECT", options.database))
     if options.client_name:
-        needed.append(("CLIENT", "SETNAME", options.client_name))
+        required.append(("CLIENT", "SETNAME", options.client_name))
     # Optional commands whose errors are ignored. Some servers lack them, and READONLY fails outside cluster
     # mode.
-    welcome: list[tuple[str | int, ...]] = [("CLIENT", "SETINFO", "LIB-NAME", LIBRARY_NAME)]
+    optional: list[tuple[str | int, ...]] = [("CLIENT", "SETINFO", "LIB-NAME", LIBRARY_NAME)]
     if options.read_from is not ReadFrom.PRIMARY:
-        welcome.append(("READONLY",))
-    if asks_for_socket := bool(options.unix_sockets and own_address and options.ssl_context is None):
-        welcome.append(QUESTION)
-    replies = yield [*needed, *welcome]
-    for reply in replies[: len(needed)]:
+        optional.append(("READONLY",))
+    if query_unix_socket := bool(options.unix_sockets and own_address and options.ssl_context is None):
+        optional.append(DISCOVERY_COMMAND)
+    replies = yield [*required, *optional]
+    for reply in replies[: len(required)]:
         if isinstance(reply, ResponseError):
-            raise _refusal(reply, address)
-    if asks_for_socket:
-        options.known_sockets.hear(address, replies[-1], own_address)
+            raise _handshake_error(reply, address)
+    if query_unix_socket:
+        options.known_sockets.handle_discovery_reply(address, replies[-1], own_address)
     return protocol
 
 
-def _log_in_as_member(secret: str) -> Generator[list[tuple[str | int, ...]], list[Any], None]:
+def _authenticate_internal(secret: str) -> Generator[list[tuple[str | int, ...]], list[Any], None]:
     """Authenticate as an internal cluster tool, with full permissions. The secret itself is never sent."""
     login = new_login(secret)
     args: tuple[str, ...] | None = login.question
@@ -79,7 +79,7 @@ def _log_in_as_member(secret: str) -> Generator[list[tuple[str | int, ...]], lis
         raise AuthenticationError("WRONGPASS the node rejected the cluster secret")
 
 
-def _refusal(error: ResponseError, address: Address) -> Exception:
+def _handshake_error(error: ResponseError, address: Address) -> Exception:
     if isinstance(error, (AuthenticationError, LoadingError)):
         return error
     return ConnectionFailedError(address, f"refused: {error.message}")

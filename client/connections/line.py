@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
-from pycluster.client.connections.pool import IDLE_TRUSTED_MS
+from pycluster.client.connections.pool import IDLE_CHECK_AFTER_MS
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -26,7 +26,7 @@ from pycluster.client.protocol.resp import INCOMPLETE
 PAYLOAD_BYTES_MAX: Final = 65_536
 """Larger commands use a pooled connection, to avoid head-of-line blocking of small commands."""
 
-LOOK_MS: Final = 500
+TIMEOUT_CHECK_INTERVAL_MS: Final = 500
 """Maximum interval between checks for timed-out calls."""
 
 ABANDONED_RECEIVES_MAX: Final = 1_024
@@ -42,13 +42,13 @@ class Call:
         repeatable: Whether the command is safe to retry even if it may have been executed.
         limit_ms: How long the caller waits for an unresponsive node, or 0 for the connection's timeout.
         sent_ms: When the command was sent, or -1 if it has not been sent.
-        received: The connection's receive count when the command was sent.
+        receive_count: The connection's receive count when the command was sent.
         waiter: The object that the calling task waits on. Set by the connection.
     """
 
-    __slots__ = ("binary", "limit_ms", "payload", "received", "repeatable", "sent_ms", "waiter")
+    __slots__ = ("binary", "limit_ms", "payload", "receive_count", "repeatable", "sent_ms", "waiter")
 
-    several = False
+    is_batch = False
     """Whether the payload contains more than one command."""
 
     def __init__(self, payload: bytes, binary: bool, repeatable: bool, limit_ms: int = 0) -> None:
@@ -57,7 +57,7 @@ class Call:
         self.repeatable = repeatable
         self.limit_ms = limit_ms
         self.sent_ms = -1
-        self.received = 0
+        self.receive_count = 0
         self.waiter: Any = None
 
     @property
@@ -76,7 +76,7 @@ class Call:
         return self.repeatable
 
 
-class Line(ABC):
+class Multiplexer(ABC):
     """A multiplexed connection to one node.
 
     If the node stops responding, only one task waits for its full timeout. After half the timeout without
@@ -84,19 +84,19 @@ class Line(ABC):
     remaining commands fail with ConnectionLostError.
 
     Attributes:
-        ended: Whether the connection has stopped accepting commands.
-        silent: Whether no data has arrived since the oldest awaited command was sent, as of the last check.
+        closed: Whether the connection has stopped accepting commands.
+        unresponsive: Whether no data has arrived since the oldest awaited command was sent, as of the last check.
     """
 
     def __init__(self, connection: AsyncConnection, timeout_ms: int) -> None:
-        self.ended = False
-        self.silent = False
+        self.closed = False
+        self.unresponsive = False
         self._connection = connection
         self._timeout_ms = timeout_ms
         self._queue: list[Call] = []
-        self._waiting: deque[Call] = deque()
+        self._in_flight: deque[Call] = deque()
         self._unsent = b""
-        self._received = 0
+        self._receive_count = 0
         self._abandoned: Call | None = None
         self._abandoned_receives = 0
         self._used_ms = self._now_ms()
@@ -109,7 +109,7 @@ class Line(ABC):
         return self._connection.address
 
     @abstractmethod
-    def ask(self, call: Call) -> Awaitable[Any]:
+    def request(self, call: Call) -> Awaitable[Any]:
         """Send a command and wait for its reply. An error reply is returned, not raised.
 
         Raises:
@@ -119,15 +119,15 @@ class Line(ABC):
         """
 
     @abstractmethod
-    def begin(self, call: Call) -> None:
-        """Start sending ``call`` without blocking. Follow up with :meth:`finish` or :meth:`forget`."""
+    def submit(self, call: Call) -> None:
+        """Start sending ``call`` without blocking. Follow up with :meth:`wait_reply` or :meth:`cancel`."""
 
     @abstractmethod
-    def finish(self, call: Call) -> Awaitable[Any]:
-        """Wait for the reply to a call started with :meth:`begin`. Returns and raises like :meth:`ask`."""
+    def wait_reply(self, call: Call) -> Awaitable[Any]:
+        """Wait for the reply to a call started with :meth:`submit`. Returns and raises like :meth:`request`."""
 
     @abstractmethod
-    def forget(self, call: Call) -> None:
+    def cancel(self, call: Call) -> None:
         """Stop waiting for the reply."""
 
     @abstractmethod
@@ -139,7 +139,7 @@ class Line(ABC):
         """Return the current time on the event loop's clock."""
 
     @abstractmethod
-    def _settle(self, call: Call, reply: Any) -> None:
+    def _deliver(self, call: Call, reply: Any) -> None:
         """Deliver ``reply`` to the calling task, if it is still waiting."""
 
     @abstractmethod
@@ -152,14 +152,14 @@ class Line(ABC):
         Closes an idle connection if the server has closed its end.
         """
         used_ms, self._used_ms = self._used_ms, self._now_ms()
-        if self.ended or self._waiting:
-            return not self.ended
-        if self._used_ms - used_ms > IDLE_TRUSTED_MS and not self._connection.is_usable():
+        if self.closed or self._in_flight:
+            return not self.closed
+        if self._used_ms - used_ms > IDLE_CHECK_AFTER_MS and not self._connection.is_usable():
             self.close()
-        return not self.ended
+        return not self.closed
 
     def _enqueue(self, call: Call) -> None:
-        call.sent_ms, call.received = self._used_ms, self._received
+        call.sent_ms, call.receive_count = self._used_ms, self._receive_count
         self._queue.append(call)
 
     def _send(self) -> bool:
@@ -167,7 +167,7 @@ class Line(ABC):
         try:
             if self._queue:
                 calls, self._queue = self._queue, []
-                self._waiting += calls
+                self._in_flight += calls
                 self._unsent += (
                     calls[0].payload if len(calls) == 1 else b"".join([call.payload for call in calls])
                 )
@@ -176,35 +176,35 @@ class Line(ABC):
                 self._unsent = self._unsent[sent:] if sent < len(self._unsent) else b""
         except ConnectionFailedError as exc:
             # A single command was not fully sent. With several, the first ones may have been executed.
-            several = len(self._waiting) > 1 or any(call.several for call in self._waiting)
-            self.end(ConnectionLostError(exc.address, exc.reason) if several else exc)
+            is_batch = len(self._in_flight) > 1 or any(call.is_batch for call in self._in_flight)
+            self.abort(ConnectionLostError(exc.address, exc.reason) if is_batch else exc)
         except BaseException:
-            self.end(self._lost("interrupted"))
+            self.abort(self._lost_error("interrupted"))
             raise
         return not self._unsent
 
     def _receive(self) -> None:
         """Read the available data and deliver complete replies to their tasks."""
         try:
-            connection, waiting = self._connection, self._waiting
+            connection, waiting = self._connection, self._in_flight
             connection.receive()
-            self._received += 1
+            self._receive_count += 1
             while waiting:
                 call = waiting[0]
                 reply = call.read(connection)
                 if reply is INCOMPLETE:
                     self._limit_abandoned(call)
                     return
-                self._settle(call, reply)
+                self._deliver(call, reply)
                 waiting.popleft()
             if connection.has_data() and connection.next_reply(False) is not INCOMPLETE:
-                self.end(self._lost("received an unexpected reply"))
+                self.abort(self._lost_error("received an unexpected reply"))
             elif self._closing and not self._queue:
-                self.end(self._lost("closed"))
+                self.abort(self._lost_error("closed"))
         except ClusterError as exc:
-            self.end(exc)
+            self.abort(exc)
         except BaseException:
-            self.end(self._lost("interrupted"))
+            self.abort(self._lost_error("interrupted"))
             raise
 
     def _limit_abandoned(self, call: Call) -> None:
@@ -216,39 +216,41 @@ class Line(ABC):
         self._abandoned_receives = self._abandoned_receives + 1 if call is self._abandoned else 1
         self._abandoned = call
         if self._abandoned_receives > ABANDONED_RECEIVES_MAX:
-            self.end(self._lost("the reply to an earlier, timed-out command is blocking the connection"))
+            self.abort(
+                self._lost_error("the reply to an earlier, timed-out command is blocking the connection")
+            )
 
-    def _look(self) -> int:
+    def _check_timeouts(self) -> int:
         """Fail the calls that have timed out. Return the number of milliseconds until the next check."""
         limit_ms = self._timeout_ms
         half_ms = limit_ms // 2
-        first = next((call for call in self._waiting if self._is_awaited(call)), None)
+        first = next((call for call in self._in_flight if self._is_awaited(call)), None)
         if first is None:
-            return min(half_ms, LOOK_MS)
+            return min(half_ms, TIMEOUT_CHECK_INTERVAL_MS)
         now_ms = self._now_ms()
         waited_ms = now_ms - first.sent_ms
-        self.silent = self._received == first.received
-        if self.silent:
-            for call in self._waiting:
+        self.unresponsive = self._receive_count == first.receive_count
+        if self.unresponsive:
+            for call in self._in_flight:
                 if call.limit_ms and now_ms - call.sent_ms >= call.limit_ms:
-                    self._fail(call, self._late())
+                    self._fail(call, self._timeout_error())
         if waited_ms >= limit_ms:
-            self._fail(first, self._late())
-            if self.silent:
-                self.end(self._lost("the node is not responding"))
+            self._fail(first, self._timeout_error())
+            if self.unresponsive:
+                self.abort(self._lost_error("the node is not responding"))
             return 1
         if waited_ms < half_ms:
-            return min(half_ms - waited_ms, LOOK_MS)
-        if self.silent:
-            for call in self._waiting:
+            return min(half_ms - waited_ms, TIMEOUT_CHECK_INTERVAL_MS)
+        if self.unresponsive:
+            for call in self._in_flight:
                 if call.is_repeatable():
-                    self._fail(call, self._lost("the node is not responding"))
-        return min(limit_ms - waited_ms, LOOK_MS)
+                    self._fail(call, self._lost_error("the node is not responding"))
+        return min(limit_ms - waited_ms, TIMEOUT_CHECK_INTERVAL_MS)
 
-    def _late(self) -> DeadlineExceededError:
+    def _timeout_error(self) -> DeadlineExceededError:
         return DeadlineExceededError("the reply", self._connection.address, maybe_executed=True)
 
-    def _lost(self, reason: str) -> ConnectionLostError:
+    def _lost_error(self, reason: str) -> ConnectionLostError:
         return ConnectionLostError(self._connection.address, reason)
 
     def close(self) -> None:
@@ -256,28 +258,28 @@ class Line(ABC):
         replies.
         """
         self._closing = True
-        if not self._waiting and not self._queue:
-            self.end(self._lost("closed"))
-        self.ended = True
+        if not self._in_flight and not self._queue:
+            self.abort(self._lost_error("closed"))
+        self.closed = True
 
-    def end(self, error: ClusterError) -> None:
+    def abort(self, error: ClusterError) -> None:
         """Close the connection immediately and fail all waiting tasks with ``error``."""
-        self.ended = True
+        self.closed = True
         if self._open:  # close only once: the descriptor may have been reused
             self._open = False
-            self._hang_up()
-        sent, unsent = tuple(self._waiting), self._queue
-        self._waiting.clear()
+            self._close_socket()
+        sent, unsent = tuple(self._in_flight), self._queue
+        self._in_flight.clear()
         self._queue = []
         for call in sent:
             self._fail(call, error)
         for call in unsent:
             self._fail(call, ConnectionFailedError(self._connection.address, str(error)))
 
-    def _hang_up(self) -> None:
+    def _close_socket(self) -> None:
         self._connection.close()
 
     def abandon(self) -> None:
         """Close this process's socket descriptor, in a forked child or after the event loop has stopped."""
-        self.ended, self._open = True, False
+        self.closed, self._open = True, False
         self._connection.close()

@@ -10,112 +10,114 @@ import attrs
 from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.event_loop import asyncio_loop
-from pycluster.client.connections.line import Line
+from pycluster.client.connections.line import Multiplexer
 from pycluster.client.errors import ClusterError
 from pycluster.client.events import Reconnected
 from pycluster.client.options import ClientOptions
 
 
 @attrs.define(eq=False)
-class _Opening:
+class _ConnectAttempt:
     """A connection attempt that one task makes on behalf of all waiting tasks.
 
     Attributes:
-        over: Set when the attempt finishes.
+        done: Set when the attempt finishes.
         error: The connection error, or None if the attempt succeeded or was cancelled.
     """
 
-    over: anyio.Event = attrs.field(factory=anyio.Event)
+    done: anyio.Event = attrs.field(factory=anyio.Event)
     error: ClusterError | None = None
 
 
-class Lines:
+class Multiplexers:
     """Opens multiplexed connections on demand. Use it from one event loop at a time."""
 
     def __init__(self, options: ClientOptions) -> None:
         self._options = options
-        self._lines: dict[Address, Line] = {}
-        self._openings: dict[Address, _Opening] = {}
+        self._multiplexers: dict[Address, Multiplexer] = {}
+        self._attempts: dict[Address, _ConnectAttempt] = {}
 
-    def get(self, address: Address) -> Line | None:
+    def get(self, address: Address) -> Multiplexer | None:
         """Return the connection to a node, or None if there is no usable connection."""
-        line = self._lines.get(address)
-        return line if line is not None and line.is_usable() else None
+        multiplexer = self._multiplexers.get(address)
+        return multiplexer if multiplexer is not None and multiplexer.is_usable() else None
 
-    def get_all(self, addresses: Iterable[Address]) -> list[Line] | None:
+    def get_all(self, addresses: Iterable[Address]) -> list[Multiplexer] | None:
         """Return the connections to all ``addresses``, or None if any node has no usable connection."""
-        lines = []
+        multiplexers = []
         for address in addresses:
-            line = self.get(address)
-            if line is None:
+            multiplexer = self.get(address)
+            if multiplexer is None:
                 return None
-            lines.append(line)
-        return lines
+            multiplexers.append(multiplexer)
+        return multiplexers
 
-    async def open(self, address: Address) -> Line:
+    async def open(self, address: Address) -> Multiplexer:
         """Connect, or wait for another task's attempt. The caller is responsible for the timeout.
 
         Raises:
             ConnectionFailedError, AuthenticationError, LoadingError: see :meth:`AsyncConnection.open`.
         """
         while True:
-            if line := self.get(address):
-                return line
-            opening = self._openings.get(address)
-            if opening is None:
+            if multiplexer := self.get(address):
+                return multiplexer
+            attempt = self._attempts.get(address)
+            if attempt is None:
                 return await self._open(address)
-            await opening.over.wait()
-            if opening.error is not None:
-                raise opening.error
+            await attempt.done.wait()
+            if attempt.error is not None:
+                raise attempt.error
 
-    async def _open(self, address: Address) -> Line:
-        opening = self._openings[address] = _Opening()
+    async def _open(self, address: Address) -> Multiplexer:
+        attempt = self._attempts[address] = _ConnectAttempt()
         try:
             connection = await AsyncConnection.open(address, self._options)
-            old = self._lines.get(address)
-            line = self._lines[address] = _make_line(connection, self._options.timeout_ms)
+            old = self._multiplexers.get(address)
+            multiplexer = self._multiplexers[address] = _make_multiplexer(
+                connection, self._options.timeout_ms
+            )
             if old is not None:
                 old.close()
                 self._options.tell(Reconnected(address))
-            return line
+            return multiplexer
         except ClusterError as exc:
-            opening.error = exc
+            attempt.error = exc
             raise
         finally:
-            self._openings.pop(address, None)
-            opening.over.set()
+            self._attempts.pop(address, None)
+            attempt.done.set()
 
     def replace(self, address: Address) -> None:
         """Make the next command open a new connection. In-flight commands still get their replies."""
-        if line := self._lines.get(address):
-            line.close()
+        if multiplexer := self._multiplexers.get(address):
+            multiplexer.close()
 
-    def is_silent(self, address: Address) -> bool:
+    def is_unresponsive(self, address: Address) -> bool:
         """Return whether the node's connection has been marked as unresponsive."""
-        line = self._lines.get(address)
-        return line is not None and line.silent
+        multiplexer = self._multiplexers.get(address)
+        return multiplexer is not None and multiplexer.unresponsive
 
-    def keep(self, known: Container[Address]) -> None:
+    def retain(self, known: Container[Address]) -> None:
         """Close connections to nodes that have left the cluster."""
-        for address in [address for address in self._lines if address not in known]:
-            self._lines.pop(address).close()
+        for address in [address for address in self._multiplexers if address not in known]:
+            self._multiplexers.pop(address).close()
 
     def close(self) -> None:
         """Close each connection once its in-flight commands have their replies."""
-        self.keep(())
+        self.retain(())
 
     def abandon(self) -> None:
         """Close this process's socket descriptors, in a forked child or after the event loop has stopped."""
-        for line in self._lines.values():
-            line.abandon()
-        self._lines, self._openings = {}, {}
+        for multiplexer in self._multiplexers.values():
+            multiplexer.abandon()
+        self._multiplexers, self._attempts = {}, {}
 
 
-def _make_line(connection: AsyncConnection, timeout_ms: int) -> Line:
+def _make_multiplexer(connection: AsyncConnection, timeout_ms: int) -> Multiplexer:
     if asyncio_loop() is not None:
-        from pycluster.client.connections.asyncio_line import AsyncioLine
+        from pycluster.client.connections.asyncio_line import AsyncioMultiplexer
 
-        return AsyncioLine(connection, timeout_ms)
-    from pycluster.client.connections.trio_line import TrioLine
+        return AsyncioMultiplexer(connection, timeout_ms)
+    from pycluster.client.connections.trio_line import TrioMultiplexer
 
-    return TrioLine(connection, timeout_ms)
+    return TrioMultiplexer(connection, timeout_ms)

@@ -15,7 +15,7 @@ from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.resp import Argument
 from pycluster.runtime import clock
 
-IDLE_TRUSTED_MS: Final = 50
+IDLE_CHECK_AFTER_MS: Final = 50
 """A connection that has been idle for longer than this is health-checked before reuse."""
 
 Borrowed = list[PoolEntry[Connection]]
@@ -44,14 +44,14 @@ class ConnectionPool:
             ConnectionFailedError: connecting failed, or the pool is closed because its node left the cluster.
             AuthenticationError, LoadingError: see :meth:`Connection.open`.
         """
-        if not self._entries.take(borrowed):
+        if not self._entries.try_acquire(borrowed):
             self._wait(borrowed, deadline_ms)
         if self._closed:
             raise ConnectionFailedError(self.address, "the connection pool is closed")
         entry = borrowed[0]
         connection = entry.connection
         if connection is None or not (
-            now_ms - connection.used_at_ms <= IDLE_TRUSTED_MS or connection.is_usable()
+            now_ms - connection.used_at_ms <= IDLE_CHECK_AFTER_MS or connection.is_usable()
         ):
             self._broken |= connection is not None
             entry.close()
@@ -64,13 +64,13 @@ class ConnectionPool:
         connection.used_at_ms = now_ms
         return connection
 
-    def converse(self, borrowed: Borrowed, commands: Sequence[Sequence[Argument]]) -> list[Any]:
+    def call_many(self, borrowed: Borrowed, commands: Sequence[Sequence[Argument]]) -> list[Any]:
         """Pipeline ``commands`` within the command timeout and return their replies, including error replies.
 
         Uses the connection in ``borrowed``, acquiring one first if necessary, and leaves it there.
 
         Raises:
-            ClusterError: see :meth:`acquire` and :meth:`Connection.converse`.
+            ClusterError: see :meth:`acquire` and :meth:`Connection.call_many`.
         """
         now_ms = clock.monotonic_ms()
         deadline_ms = now_ms + self._options.timeout_ms
@@ -78,11 +78,11 @@ class ConnectionPool:
             self.acquire(borrowed, now_ms=now_ms, deadline_ms=deadline_ms)
         connection = borrowed[0].connection
         assert connection is not None
-        return connection.converse(commands, deadline_ms - clock.monotonic_ms())
+        return connection.call_many(commands, deadline_ms - clock.monotonic_ms())
 
     def _wait(self, borrowed: Borrowed, deadline_ms: int) -> None:
         try:
-            while not self._entries.take(borrowed):
+            while not self._entries.try_acquire(borrowed):
                 if not self._freed.wait((deadline_ms - clock.monotonic_ms()) / 1_000):
                     raise DeadlineExceededError(FREE_CONNECTION, self.address, maybe_executed=False)
         finally:
@@ -91,13 +91,13 @@ class ConnectionPool:
 
     def release(self, borrowed: Borrowed) -> None:
         """Return a connection to the pool. All of its replies must have been read."""
-        self._entries.give_back(borrowed)
+        self._entries.release(borrowed)
         if self._closed:  # if the pool was closed concurrently, nothing else would close this connection
             self._entries.close_free()
 
     def discard(self, borrowed: Borrowed) -> None:
         """Close the borrowed connection, if any, so that it is not reused."""
-        self._entries.clear(borrowed)
+        self._entries.discard(borrowed)
 
     def drop_idle(self) -> None:
         """Close idle connections. Called when one connection fails, because the rest have probably failed

@@ -11,7 +11,7 @@ from typing import Final
 
 from pycluster.client.errors import UsageError
 
-PIECE_BYTES: Final = 32_768
+HANDSHAKE_CHUNK_BYTES: Final = 32_768
 """Maximum number of bytes per `recv` call during the handshake."""
 RECORD_BYTES: Final = 16_384
 """The maximum size of a TLS record."""
@@ -25,7 +25,7 @@ _MODES: Final = {
 }
 
 
-def verify_mode(given: str | int | None) -> ssl.VerifyMode:
+def verify_mode(value: str | int | None) -> ssl.VerifyMode:
     """Parse ``ssl_cert_reqs``. None and 0 mean ``none``, and the ``ssl`` module's constant names are
     accepted.
 
@@ -33,11 +33,11 @@ def verify_mode(given: str | int | None) -> ssl.VerifyMode:
         UsageError: the value is invalid.
     """
     try:
-        if given is None or isinstance(given, str):
-            return _MODES[str(given).lower().removeprefix("cert_")]
-        return ssl.VerifyMode(given)
+        if value is None or isinstance(value, str):
+            return _MODES[str(value).lower().removeprefix("cert_")]
+        return ssl.VerifyMode(value)
     except (KeyError, ValueError):
-        raise UsageError(f"invalid ssl_cert_reqs {given!r}; expected one of {', '.join(_MODES)}") from None
+        raise UsageError(f"invalid ssl_cert_reqs {value!r}; expected one of {', '.join(_MODES)}") from None
 
 
 def make_context(
@@ -101,7 +101,7 @@ class TlsSocket:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         self._unsent = b""
-        self._promised = 0  # number of plaintext bytes encrypted into ``_unsent``
+        self._pending_plaintext_bytes = 0  # number of plaintext bytes encrypted into ``_unsent``
         self.setsockopt = sock.setsockopt
         self.settimeout = sock.settimeout
         self.fileno = sock.fileno
@@ -110,7 +110,7 @@ class TlsSocket:
         self.shutdown = sock.shutdown
         self.close = sock.close
 
-    def shake_hands(self) -> bool:
+    def do_handshake(self) -> bool:
         """Advance the handshake. If this returns False, call it again when the socket is readable.
 
         Raises:
@@ -122,17 +122,17 @@ class TlsSocket:
             except ssl.SSLWantReadError:
                 self._flush()
                 try:
-                    self._take(PIECE_BYTES, socket.MSG_DONTWAIT)
+                    self._fill_incoming(HANDSHAKE_CHUNK_BYTES, socket.MSG_DONTWAIT)
                 except BlockingIOError:
                     return False
             else:
                 self._flush()
                 return True
 
-    def _take(self, size: int, flags: int) -> None:
-        piece = self._socket.recv(size, flags)
-        if piece:
-            self._incoming.write(piece)
+    def _fill_incoming(self, size: int, flags: int) -> None:
+        chunk = self._socket.recv(size, flags)
+        if chunk:
+            self._incoming.write(chunk)
         else:
             self._incoming.write_eof()
 
@@ -155,11 +155,11 @@ class TlsSocket:
         sent = 0
         view = memoryview(payload)
         while self._flush():
-            sent += self._promised
-            self._promised = 0
+            sent += self._pending_plaintext_bytes
+            self._pending_plaintext_bytes = 0
             if sent == len(view):
                 break
-            self._promised = self._tls.write(view[sent : sent + RECORD_BYTES])
+            self._pending_plaintext_bytes = self._tls.write(view[sent : sent + RECORD_BYTES])
         return sent
 
     def recv(self, size: int, flags: int = 0) -> bytes:
@@ -167,14 +167,14 @@ class TlsSocket:
 
         Raises BlockingIOError if no plaintext is available yet.
         """
-        self._take(size, flags)
-        pieces = []
+        self._fill_incoming(size, flags)
+        chunks = []
         try:
-            while piece := self._tls.read(RECORD_BYTES):
-                pieces.append(piece)
+            while chunk := self._tls.read(RECORD_BYTES):
+                chunks.append(chunk)
         except ssl.SSLWantReadError:
-            if not pieces and not self._incoming.eof:
+            if not chunks and not self._incoming.eof:
                 raise BlockingIOError from None
         except (ssl.SSLZeroReturnError, ssl.SSLEOFError):
             pass  # EOF, possibly after some data
-        return b"".join(pieces)
+        return b"".join(chunks)

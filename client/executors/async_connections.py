@@ -10,12 +10,12 @@ import anyio
 from pycluster.client.address import Address
 from pycluster.client.connections.async_pool import AsyncBorrowed, AsyncConnectionPool
 from pycluster.client.connections.line import Call
-from pycluster.client.connections.lines import Lines
+from pycluster.client.connections.lines import Multiplexers
 from pycluster.client.errors import FREE_CONNECTION, ClosedError, ClusterError, DeadlineExceededError
 from pycluster.client.options import ClientOptions
 
 
-def late(address: Address, *, was_sent: bool) -> DeadlineExceededError:
+def timeout_error(address: Address, *, was_sent: bool) -> DeadlineExceededError:
     """Build the timeout error for a command. A command that was never sent was waiting for a connection."""
     return DeadlineExceededError(
         "the reply" if was_sent else FREE_CONNECTION, address, maybe_executed=was_sent
@@ -27,16 +27,16 @@ class AsyncConnections:
 
     Attributes:
         options: The client's settings.
-        lines: One multiplexed connection per node, for single commands.
-        batch_lines: A second one per node, for small batches, so that long batch replies do not delay single
+        multiplexers: One multiplexed connection per node, for single commands.
+        batch_multiplexers: A second one per node, for small batches, so that long batch replies do not delay single
             commands.
         closed: Whether the client has been closed.
     """
 
     def __init__(self, options: ClientOptions) -> None:
         self.options = options
-        self.lines = Lines(options)
-        self.batch_lines = Lines(options)
+        self.multiplexers = Multiplexers(options)
+        self.batch_multiplexers = Multiplexers(options)
         self.closed = False
         self._pools: dict[Address, AsyncConnectionPool] = {}
 
@@ -50,22 +50,22 @@ class AsyncConnections:
         pool = self._pools[address] = AsyncConnectionPool(address, self.options)
         return pool
 
-    async def ask_on_new_line(self, lines: Lines, address: Address, call: Call) -> Any:
-        """Open a multiplexed connection if necessary, then send ``call`` as :meth:`Line.ask` does.
+    async def request_multiplexed(self, multiplexers: Multiplexers, address: Address, call: Call) -> Any:
+        """Open a multiplexed connection if necessary, then send ``call`` as :meth:`Multiplexer.request` does.
 
         The connection's own timeout starts only when the command is sent, so the caller must apply a deadline
         that covers both steps.
         """
         if self.closed:
             raise ClosedError("the client is closed")
-        line = await lines.open(address)
+        multiplexer = await multiplexers.open(address)
         try:
-            return await line.ask(call)
+            return await multiplexer.request(call)
         finally:
             if self.closed:
-                lines.close()
+                multiplexers.close()
 
-    async def ask_alone(
+    async def request_pooled(
         self, address: Address, payload: bytes, binary: bool, *, start_ms: int, deadline_ms: int
     ) -> Any:
         """Send one command on a pooled connection and wait for its reply."""
@@ -88,7 +88,7 @@ class AsyncConnections:
                 pool.discard(borrowed)
             return reply
         pool.drop_idle()
-        raise late(address, was_sent=was_sent)
+        raise timeout_error(address, was_sent=was_sent)
 
     def drop_idle(self, address: Address) -> None:
         """Close a node's idle pooled connections, which have probably failed along with its multiplexed
@@ -97,26 +97,26 @@ class AsyncConnections:
         if pool := self._pools.get(address):
             pool.drop_idle()
 
-    def is_silent(self, address: Address) -> bool:
+    def is_unresponsive(self, address: Address) -> bool:
         """Return whether either multiplexed connection to the node has been marked as unresponsive."""
-        return self.lines.is_silent(address) or self.batch_lines.is_silent(address)
+        return self.multiplexers.is_unresponsive(address) or self.batch_multiplexers.is_unresponsive(address)
 
-    def keep(self, known: Container[Address]) -> None:
+    def retain(self, known: Container[Address]) -> None:
         """Close connections to nodes that have left the cluster."""
         for address in [address for address in self._pools if address not in known]:
             self._pools.pop(address).close()
-        self.lines.keep(known)
-        self.batch_lines.keep(known)
+        self.multiplexers.retain(known)
+        self.batch_multiplexers.retain(known)
 
     def close(self) -> None:
         """Close all connections. In-flight commands still complete."""
         self.closed = True
-        self.keep(())
+        self.retain(())
 
     def abandon(self) -> None:
         """Close this process's socket descriptors, in a forked child or after the event loop has stopped."""
         for pool in self._pools.values():
             pool.abandon()
         self._pools = {}
-        self.lines.abandon()
-        self.batch_lines.abandon()
+        self.multiplexers.abandon()
+        self.batch_multiplexers.abandon()

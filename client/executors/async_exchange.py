@@ -7,17 +7,17 @@ from typing import Any, Final
 
 import anyio
 
-from pycluster.client.connections.async_connection import AsyncConnection, unwrapped
+from pycluster.client.connections.async_connection import AsyncConnection, unwrap_exception_group
 from pycluster.client.connections.async_pool import AsyncBorrowed
 from pycluster.client.connections.event_loop import now_ms
-from pycluster.client.connections.line import PAYLOAD_BYTES_MAX, Call, Line
+from pycluster.client.connections.line import PAYLOAD_BYTES_MAX, Call, Multiplexer
 from pycluster.client.errors import ClusterError
-from pycluster.client.executors.async_connections import AsyncConnections, late
+from pycluster.client.executors.async_connections import AsyncConnections, timeout_error
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.resp import INCOMPLETE
-from pycluster.client.routing.batch import Share, VolleyShare
+from pycluster.client.routing.batch import FanOutNodeBatch, NodeBatch
 
-LATE_MS_MAX: Final = 10
+DEADLINE_SLACK_MS: Final = 10
 """How far a batch may overrun its deadline.
 
 Preparing the batch uses part of the timeout, but a multiplexed connection always applies the full timeout.
@@ -31,20 +31,20 @@ class AsyncRoundTrip(Call):
         share: The commands for this node.
         replies: The replies received so far.
         error: The error that ended the round trip, if any.
-        can_share: Whether it is small enough for a multiplexed connection. Only fan-outs qualify, because
+        can_multiplex: Whether it is small enough for a multiplexed connection. Only fan-outs qualify, because
             other batches may contain blocking commands.
     """
 
-    __slots__ = ("_binary", "can_share", "error", "replies", "share")
+    __slots__ = ("_binary", "can_multiplex", "error", "replies", "share")
 
-    several = True
+    is_batch = True
 
-    def __init__(self, share: Share, *, retry_lost_writes: bool) -> None:
+    def __init__(self, share: NodeBatch, *, retry_lost_writes: bool) -> None:
         super().__init__(b"".join(share.payloads), binary=False, repeatable=retry_lost_writes)
         self.share = share
         self.replies: list[Any] = []
         self.error: ClusterError | None = None
-        self.can_share = isinstance(share, VolleyShare) and len(self.payload) <= PAYLOAD_BYTES_MAX
+        self.can_multiplex = isinstance(share, FanOutNodeBatch) and len(self.payload) <= PAYLOAD_BYTES_MAX
         self._binary = share.binary()
 
     def read(self, connection: AsyncConnection) -> Any:
@@ -53,7 +53,7 @@ class AsyncRoundTrip(Call):
     def is_repeatable(self) -> bool:
         return self.repeatable or Access.WRITE not in self.share.accesses()
 
-    def is_over(self) -> bool:
+    def is_done(self) -> bool:
         """Return whether all replies have arrived or an error has occurred."""
         return self.error is not None or len(self.replies) == len(self.share.payloads)
 
@@ -62,54 +62,56 @@ async def exchange(
     trips: Sequence[AsyncRoundTrip], connections: AsyncConnections, *, deadline_ms: int
 ) -> None:
     """Run all round trips. Afterwards each has all its replies or an error. Errors are not raised."""
-    left_ms, usual_ms = deadline_ms - now_ms(), connections.options.timeout_ms
-    shared = left_ms <= usual_ms and all(trip.can_share for trip in trips)
-    lines = connections.batch_lines.get_all(trip.share.address for trip in trips) if shared else None
-    if lines is not None and left_ms >= usual_ms - LATE_MS_MAX:
+    remaining_ms, default_timeout_ms = deadline_ms - now_ms(), connections.options.timeout_ms
+    multiplexed = remaining_ms <= default_timeout_ms and all(trip.can_multiplex for trip in trips)
+    multiplexers = (
+        connections.batch_multiplexers.get_all(trip.share.address for trip in trips) if multiplexed else None
+    )
+    if multiplexers is not None and remaining_ms >= default_timeout_ms - DEADLINE_SLACK_MS:
         # The connections enforce the timeout themselves, and a cancel scope costs as much as twenty commands.
-        return await _ask_all(trips, lines)
+        return await _request_all(trips, multiplexers)
     with anyio.CancelScope(deadline=deadline_ms / 1_000):
-        if lines is not None:
-            await _ask_all(trips, lines)
+        if multiplexers is not None:
+            await _request_all(trips, multiplexers)
         elif len(trips) == 1:
-            await _make_trip(trips[0], connections, shared)
+            await _run_trip(trips[0], connections, multiplexed)
         else:
-            with unwrapped():
+            with unwrap_exception_group():
                 async with anyio.create_task_group() as group:
                     for trip in trips:
-                        group.start_soon(_make_trip, trip, connections, shared)
+                        group.start_soon(_run_trip, trip, connections, multiplexed)
     for trip in trips:
-        if not trip.is_over():
-            trip.error = late(trip.share.address, was_sent=trip.was_sent)
-            if shared:
-                connections.batch_lines.replace(trip.share.address)
+        if not trip.is_done():
+            trip.error = timeout_error(trip.share.address, was_sent=trip.was_sent)
+            if multiplexed:
+                connections.batch_multiplexers.replace(trip.share.address)
 
 
-async def _ask_all(trips: Sequence[AsyncRoundTrip], lines: Sequence[Line]) -> None:
+async def _request_all(trips: Sequence[AsyncRoundTrip], multiplexers: Sequence[Multiplexer]) -> None:
     """Send to all nodes before waiting for the first reply, which is cheaper than one task per node."""
-    begun: list[tuple[Line, AsyncRoundTrip]] = []
+    submitted: list[tuple[Multiplexer, AsyncRoundTrip]] = []
     finished = 0
     try:
-        for line, trip in zip(lines, trips, strict=True):
-            line.begin(trip)
-            begun.append((line, trip))
-        for line, trip in begun:
+        for multiplexer, trip in zip(multiplexers, trips, strict=True):
+            multiplexer.submit(trip)
+            submitted.append((multiplexer, trip))
+        for multiplexer, trip in submitted:
             try:
-                await line.finish(trip)
+                await multiplexer.wait_reply(trip)
             except ClusterError as exc:
                 trip.error = exc
             finished += 1
     finally:
-        for line, trip in begun[finished:]:
-            line.forget(trip)
+        for multiplexer, trip in submitted[finished:]:
+            multiplexer.cancel(trip)
 
 
-async def _make_trip(trip: AsyncRoundTrip, connections: AsyncConnections, shared: bool) -> None:
+async def _run_trip(trip: AsyncRoundTrip, connections: AsyncConnections, multiplexed: bool) -> None:
     """Run one round trip, opening a connection if necessary."""
     address = trip.share.address
     try:
-        if shared:
-            await connections.ask_on_new_line(connections.batch_lines, address, trip)
+        if multiplexed:
+            await connections.request_multiplexed(connections.batch_multiplexers, address, trip)
             return
         pool = connections.pool_of(address)
         borrowed: AsyncBorrowed = []

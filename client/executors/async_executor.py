@@ -14,8 +14,8 @@ import anyio
 from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_pool import AsyncConnectionPool
-from pycluster.client.connections.event_loop import now_ms, nowhere, recognizer, running_loop
-from pycluster.client.connections.line import PAYLOAD_BYTES_MAX, Call, Line
+from pycluster.client.connections.event_loop import make_loop_check, no_loop_check, now_ms, running_loop
+from pycluster.client.connections.line import PAYLOAD_BYTES_MAX, Call, Multiplexer
 from pycluster.client.errors import (
     ClosedError,
     ClusterError,
@@ -26,7 +26,7 @@ from pycluster.client.errors import (
     ResponseError,
     UsageError,
 )
-from pycluster.client.executors.async_connections import AsyncConnections, late
+from pycluster.client.executors.async_connections import AsyncConnections, timeout_error
 from pycluster.client.executors.async_exchange import AsyncRoundTrip, exchange
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.command_table import WRITE, Access
@@ -54,27 +54,27 @@ class AsyncExecutor:
         self.connections = AsyncConnections(options)
         self._refresh_lock: anyio.Lock | None = None  # created lazily, in the event loop that uses it
         self._loop: object = None
-        self._is_here = nowhere
+        self._is_current_loop = no_loop_check
         _executors.add(self)
 
     def reset_after_fork(self) -> None:
         """Drop the connections in a forked child. The parent still uses them, and their event loop is
         gone.
         """
-        self._forget_connections()
-        self._loop, self._is_here = None, nowhere
+        self._abandon_connections()
+        self._loop, self._is_current_loop = None, no_loop_check
 
-    def _forget_connections(self) -> None:
+    def _abandon_connections(self) -> None:
         self.connections.abandon()
         self._refresh_lock = None
 
-    def _enter_loop(self) -> None:
+    def _bind_to_loop(self) -> None:
         """Bind the executor to the running event loop, replacing the previous loop."""
         loop = running_loop()
         if isinstance(self._loop, asyncio.AbstractEventLoop) and self._loop.is_running():
             raise UsageError("the client is in use in another event loop; create one client per event loop")
-        self._forget_connections()
-        self._loop, self._is_here = loop, recognizer()
+        self._abandon_connections()
+        self._loop, self._is_current_loop = loop, make_loop_check()
 
     def close(self) -> None:
         """Close all connections. In-flight commands of other tasks still complete."""
@@ -84,8 +84,8 @@ class AsyncExecutor:
         """Accept commands again after :meth:`close`, in any event loop."""
         if self.connections.closed:
             self.connections.closed = False
-            if not self._is_here():  # the previous event loop may still be running
-                self._loop, self._is_here = None, nowhere
+            if not self._is_current_loop():  # the previous event loop may still be running
+                self._loop, self._is_current_loop = None, no_loop_check
 
     async def call(self, request: Request[Any], timeout_ms: int, retries_max: int | None = None) -> Any:
         """Execute one command and return its reply, or raise its final error.
@@ -96,78 +96,78 @@ class AsyncExecutor:
             retries_max: The maximum number of retries, or None for the client's default.
         """
         payload = pack(request.args)
-        is_usual = timeout_ms == self.options.timeout_ms or retries_max is not None
-        line = self._line_for(request, payload) if is_usual else None
-        if line is None:
-            return await self._call_anew(request, payload, timeout_ms, retries_max)
+        can_multiplex = timeout_ms == self.options.timeout_ms or retries_max is not None
+        multiplexer = self._multiplexer_for(request, payload) if can_multiplex else None
+        if multiplexer is None:
+            return await self._call_slow_path(request, payload, timeout_ms, retries_max)
         repeatable = request.access is not WRITE or self.options.retry_lost_writes
         call = Call(payload, request.binary, repeatable, 0 if retries_max is None else timeout_ms)
-        trouble: Exception
+        error: Exception
         try:
-            reply = await line.ask(call)
+            reply = await multiplexer.request(call)
             if not isinstance(reply, ResponseError):
                 return reply
-            trouble = reply
+            error = reply
         except ClusterError as exc:
-            trouble = exc
-            self._drop_connections(line.address)
-        return await self._repeat(request, trouble, line.address, call.sent_ms + timeout_ms, retries_max)
+            error = exc
+            self._drop_connections(multiplexer.address)
+        return await self._retry(request, error, multiplexer.address, call.sent_ms + timeout_ms, retries_max)
 
-    def _line_for(self, request: Request[Any], payload: bytes) -> Line | None:
+    def _multiplexer_for(self, request: Request[Any], payload: bytes) -> Multiplexer | None:
         """Return a multiplexed connection that can send the command immediately, or None."""
-        if request.block_ms or len(payload) > PAYLOAD_BYTES_MAX or not self._is_here():
+        if request.block_ms or len(payload) > PAYLOAD_BYTES_MAX or not self._is_current_loop():
             return None
         router = self.router
         address = router.address_of(request)
-        if address is None or address in router.refresh.silent:
+        if address is None or address in router.refresh.unresponsive:
             return None
-        return self.connections.lines.get(address)
+        return self.connections.multiplexers.get(address)
 
-    async def _call_anew(
+    async def _call_slow_path(
         self, request: Request[Any], payload: bytes, timeout_ms: int, retries_max: int | None
     ) -> Any:
         """The slow path of :meth:`call`, which may need to load the slot table or open a connection."""
-        if not self._is_here():
-            self._enter_loop()
+        if not self._is_current_loop():
+            self._bind_to_loop()
         start_ms = now_ms()
         deadline_ms = start_ms + timeout_ms
         router = self.router
         if not router.slots.loaded:
             await self.ensure_loaded(deadline_ms)
         address = router.address_of(request)
-        trouble: Exception | None = None
-        if address is not None and address not in router.refresh.silent:
+        error: Exception | None = None
+        if address is not None and address not in router.refresh.unresponsive:
             try:
-                is_usual = timeout_ms == self.options.timeout_ms or retries_max is not None
-                if is_usual and not request.block_ms and len(payload) <= PAYLOAD_BYTES_MAX:
+                can_multiplex = timeout_ms == self.options.timeout_ms or retries_max is not None
+                if can_multiplex and not request.block_ms and len(payload) <= PAYLOAD_BYTES_MAX:
                     repeatable = request.access is not WRITE or self.options.retry_lost_writes
                     call = Call(payload, request.binary, repeatable)
-                    reply = await self._ask_on_new_line(address, call, deadline_ms)
+                    reply = await self._request_multiplexed(address, call, deadline_ms)
                 else:
-                    reply = await self.connections.ask_alone(
+                    reply = await self.connections.request_pooled(
                         address, payload, request.binary, start_ms=start_ms, deadline_ms=deadline_ms
                     )
                 if not isinstance(reply, ResponseError):
                     return reply
-                trouble = reply
+                error = reply
             except ClusterError as exc:
-                trouble = exc
+                error = exc
                 self._drop_connections(address)
-        return await self._repeat(request, trouble, address, deadline_ms, retries_max)
+        return await self._retry(request, error, address, deadline_ms, retries_max)
 
-    async def _repeat(
+    async def _retry(
         self,
         request: Request[Any],
-        trouble: Exception | None,
-        asked: Address | None,
+        error: Exception | None,
+        queried: Address | None,
         deadline_ms: int,
         retries_max: int | None,
     ) -> Any:
         """Retry a command as a one-item batch. Redirects are too rare to justify a batch for every call."""
         batch = Batch(self.router, deadline_ms, retries_max)
         (item,) = batch.add([Part(request)])
-        if trouble is not None:
-            batch.settle_one(item, trouble, asked=asked, now_ms=now_ms())
+        if error is not None:
+            batch.handle_error(item, error, source=queried, now_ms=now_ms())
         await self.drive(batch)
         if isinstance(item.reply, Exception):
             raise item.reply
@@ -182,44 +182,44 @@ class AsyncExecutor:
         command.
         """
         deadline_ms = now_ms() + timeout_ms
-        begun: list[tuple[Line, Call] | None] = []
+        submitted: list[tuple[Multiplexer, Call] | None] = []
         replies: list[Any] = []
         try:
             for request in requests:
-                begun.append(self._begin(request, 0 if retries_max is None else timeout_ms))
-            for request, flying in zip(requests, begun, strict=True):
-                replies.append(await self._finish(request, flying, deadline_ms, retries_max))
+                submitted.append(self._submit(request, 0 if retries_max is None else timeout_ms))
+            for request, in_flight in zip(requests, submitted, strict=True):
+                replies.append(await self._wait_reply(request, in_flight, deadline_ms, retries_max))
         finally:
-            for flying in begun[len(replies) :]:
-                if flying is not None:
-                    line, call = flying
-                    line.forget(call)
+            for in_flight in submitted[len(replies) :]:
+                if in_flight is not None:
+                    multiplexer, call = in_flight
+                    multiplexer.cancel(call)
         return replies
 
-    def _begin(self, request: Request[Any], limit_ms: int) -> tuple[Line, Call] | None:
+    def _submit(self, request: Request[Any], limit_ms: int) -> tuple[Multiplexer, Call] | None:
         """Send a command on its node's multiplexed connection. Return None if there is no such connection."""
         payload = pack(request.args)
-        line = self._line_for(request, payload)
-        if line is None:
+        multiplexer = self._multiplexer_for(request, payload)
+        if multiplexer is None:
             return None
         call = Call(payload, request.binary, True, limit_ms)
-        line.begin(call)
-        return line, call
+        multiplexer.submit(call)
+        return multiplexer, call
 
-    async def _finish(
+    async def _wait_reply(
         self,
         request: Request[Any],
-        flying: tuple[Line, Call] | None,
+        in_flight: tuple[Multiplexer, Call] | None,
         deadline_ms: int,
         retries_max: int | None,
     ) -> Any:
         """Wait for the reply. Fall back to :meth:`call` if the command was not sent or did not succeed."""
         timeout_ms = self.options.timeout_ms
         try:
-            if flying is not None:
-                line, call = flying
+            if in_flight is not None:
+                multiplexer, call = in_flight
                 try:
-                    reply = await line.finish(call)
+                    reply = await multiplexer.wait_reply(call)
                     if not isinstance(reply, ResponseError):
                         return reply
                 except (ConnectionFailedError, ConnectionLostError) as exc:
@@ -229,21 +229,21 @@ class AsyncExecutor:
         except ClusterError as exc:
             return exc
 
-    async def _ask_on_new_line(self, address: Address, call: Call, deadline_ms: int) -> Any:
+    async def _request_multiplexed(self, address: Address, call: Call, deadline_ms: int) -> Any:
         with anyio.CancelScope(deadline=deadline_ms / 1_000):
-            return await self.connections.ask_on_new_line(self.connections.lines, address, call)
-        raise late(address, was_sent=call.was_sent)
+            return await self.connections.request_multiplexed(self.connections.multiplexers, address, call)
+        raise timeout_error(address, was_sent=call.was_sent)
 
     def _drop_connections(self, address: Address) -> None:
         """Handle a failed connection: close the node's idle connections, which have probably failed too."""
-        if self.connections.is_silent(address):
-            self.router.refresh.request(silent=address)
+        if self.connections.is_unresponsive(address):
+            self.router.refresh.request(unresponsive=address)
         self.connections.drop_idle(address)
 
     async def replies(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
         """Execute several commands and return their replies, including errors."""
         batch = await self.new_batch(timeout_ms)
-        replies = batch.take(parts)
+        replies = batch.add_operation(parts)
         await self.drive(batch)
         return replies()
 
@@ -253,8 +253,8 @@ class AsyncExecutor:
         """
         if self.connections.closed:
             raise ClosedError("the client is closed")
-        if not self._is_here():
-            self._enter_loop()
+        if not self._is_current_loop():
+            self._bind_to_loop()
         deadline_ms = now_ms() + timeout_ms
         await self.ensure_loaded(deadline_ms)
         return Batch(self.router, deadline_ms)
@@ -267,7 +267,9 @@ class AsyncExecutor:
         """Return a telemetry context that spans all attempts of a transaction."""
         return nullcontext()
 
-    def conversation(self, commands: Sequence[Sequence[Argument]]) -> AbstractContextManager[list[Exception]]:
+    def observe_commands(
+        self, commands: Sequence[Sequence[Argument]]
+    ) -> AbstractContextManager[list[Exception]]:
         """Return a telemetry context for commands on an exclusive connection. Append error replies to its
         list.
         """
@@ -275,18 +277,21 @@ class AsyncExecutor:
 
     async def drive(self, batch: Batch) -> None:
         """Run a batch to completion, including redirects and retries."""
-        while batch.is_more():
+        while batch.has_pending():
             await self.refresh(batch.deadline_ms)
             if batch.pending and (wait_ms := batch.wait_ms(now_ms())):
                 await anyio.sleep(wait_ms / 1_000)
-            retried = self.options.retry_lost_writes
-            trips = [AsyncRoundTrip(share, retry_lost_writes=retried) for share in batch.shares(now_ms())]
+            retry_lost_writes = self.options.retry_lost_writes
+            trips = [
+                AsyncRoundTrip(share, retry_lost_writes=retry_lost_writes)
+                for share in batch.node_batches(now_ms())
+            ]
             await exchange(trips, self.connections, deadline_ms=batch.deadline_ms)
             end_ms = now_ms()
             for trip in trips:
                 if trip.error is not None:
                     self._drop_connections(trip.share.address)
-                batch.settle(trip.share, trip.replies, trip.error, now_ms=end_ms)
+                batch.handle_replies(trip.share, trip.replies, trip.error, now_ms=end_ms)
 
     async def open(
         self, key: Argument | None, node: tuple[str, int] | None, options: ClientOptions | None = None
@@ -298,7 +303,7 @@ class AsyncExecutor:
         """Return the node's pool of exclusive (not multiplexed) connections. Raises ClosedError."""
         return self.connections.pool_of(address)
 
-    def router_at_hand(self) -> Router:
+    def current_router(self) -> Router:
         """Return the router without loading the slot table, for callers that cannot await."""
         return self.router
 
@@ -308,8 +313,8 @@ class AsyncExecutor:
         Raises:
             NoNodeReachableError, DeadlineExceededError: the slot table could not be loaded.
         """
-        if not self._is_here():
-            self._enter_loop()
+        if not self._is_current_loop():
+            self._bind_to_loop()
         if self.router.slots.loaded:
             return
         if self.connections.closed:
@@ -343,7 +348,7 @@ class AsyncExecutor:
         If another task is already refreshing, wait for it only if a node is known to be unresponsive.
         """
         refresh, lock = self.router.refresh, self._refresh_lock
-        if lock is None or (lock.locked() and not refresh.silent):
+        if lock is None or (lock.locked() and not refresh.unresponsive):
             return
         start_ms = now_ms()
         deadline_ms = start_ms + (deadline_ms - start_ms) // 2
@@ -357,26 +362,26 @@ class AsyncExecutor:
                     refresh.finish(succeeded=False, now_ms=now_ms())
 
     async def _fetch_slots(self, deadline_ms: int) -> None:
-        steps = self.router.refreshing()
+        steps = self.router.refresh_steps()
         address = next(steps)
         while True:
             start_ms = now_ms()
             until_ms = min(deadline_ms, start_ms + self.options.connect_timeout_ms)
-            answer: Any
+            reply: Any
             try:
-                answer = await self.connections.ask_alone(
+                reply = await self.connections.request_pooled(
                     address, CLUSTER_SLOTS, binary=True, start_ms=start_ms, deadline_ms=until_ms
                 )
             except ClosedError:
                 raise
             except ClusterError as exc:
-                answer = exc
+                reply = exc
             try:
-                address = steps.send(answer)
+                address = steps.send(reply)
             except StopIteration:
                 break
         self.router.refresh.finish(succeeded=True, now_ms=now_ms())
-        self.connections.keep(self.router.known_addresses())
+        self.connections.retain(self.router.known_addresses())
 
     async def request_for(
         self, args: tuple[Argument, ...], *, access: Access | None = None, binary: bool = False
@@ -389,16 +394,16 @@ class AsyncExecutor:
         request = self.router.request_for(args, access=access, binary=binary)
         if request is not None:
             return request
-        steps = self.router.asking_for(args, access=access, binary=binary)
-        question = next(steps)
+        steps = self.router.discover_request(args, access=access, binary=binary)
+        query = next(steps)
         while True:
-            answer: Any
+            reply: Any
             try:
-                answer = await self.call(question, self.options.timeout_ms)
+                reply = await self.call(query, self.options.timeout_ms)
             except ResponseError as exc:
-                answer = exc
+                reply = exc
             try:
-                question = steps.send(answer)
+                query = steps.send(reply)
             except StopIteration as stop:
                 resolved: Request[Any] = stop.value
                 return resolved

@@ -8,7 +8,7 @@ from typing import Any
 
 from pycluster.client.address import Address
 from pycluster.client.executors.async_executor import AsyncExecutor
-from pycluster.client.executors.telemetry import Telemetry, told_too
+from pycluster.client.executors.telemetry import Telemetry, with_telemetry_listener
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.command_table import command_name
 from pycluster.client.protocol.request import Part, Request
@@ -20,13 +20,13 @@ class AsyncObservedExecutor(AsyncExecutor):
     """An executor that records a span for each command."""
 
     def __init__(self, seeds: tuple[Address, ...], options: ClientOptions, telemetry: Telemetry) -> None:
-        super().__init__(seeds, told_too(options, telemetry))
+        super().__init__(seeds, with_telemetry_listener(options, telemetry))
         self._telemetry = telemetry
 
     def call(
         self, request: Request[Any], timeout_ms: int, retries_max: int | None = None
     ) -> Coroutine[Any, Any, Any]:
-        if not self._telemetry.has_listener():
+        if not self._telemetry.is_enabled():
             return super().call(request, timeout_ms, retries_max)
         return self._call_in_span(request, timeout_ms, retries_max)
 
@@ -37,7 +37,7 @@ class AsyncObservedExecutor(AsyncExecutor):
     async def call_each(  # async only
         self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None = None
     ) -> list[Any]:
-        if not self._telemetry.has_listener():
+        if not self._telemetry.is_enabled():
             return await super().call_each(requests, timeout_ms, retries_max)
         with self._telemetry.operation(command_name(requests[0].args), batch_size=len(requests)) as errors:
             replies = await super().call_each(requests, timeout_ms, retries_max)
@@ -45,7 +45,7 @@ class AsyncObservedExecutor(AsyncExecutor):
             return replies
 
     async def replies(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
-        if not parts or not self._telemetry.has_listener():
+        if not parts or not self._telemetry.is_enabled():
             return await super().replies(parts, timeout_ms)
         # The caller sees a single command, however many nodes it is split across.
         with self._telemetry.operation(command_name(parts[0].request.args)) as errors:
@@ -54,19 +54,21 @@ class AsyncObservedExecutor(AsyncExecutor):
             return replies
 
     async def run_queued(self, batch: Batch) -> None:
-        if not self._telemetry.has_listener():
+        if not self._telemetry.is_enabled():
             return await super().run_queued(batch)
         with self._telemetry.operation("PIPELINE", batch_size=len(batch)) as errors:
             await super().run_queued(batch)
             errors += batch.errors
 
     def transaction(self) -> AbstractContextManager[Any]:
-        listened = self._telemetry.has_listener()
-        return self._telemetry.operation("MULTI") if listened else super().transaction()
+        is_enabled = self._telemetry.is_enabled()
+        return self._telemetry.operation("MULTI") if is_enabled else super().transaction()
 
-    def conversation(self, commands: Sequence[Sequence[Argument]]) -> AbstractContextManager[list[Exception]]:
-        if not self._telemetry.has_listener():
-            return super().conversation(commands)
+    def observe_commands(
+        self, commands: Sequence[Sequence[Argument]]
+    ) -> AbstractContextManager[list[Exception]]:
+        if not self._telemetry.is_enabled():
+            return super().observe_commands(commands)
         return self._telemetry.operation(command_name(commands[-1]))
 
 

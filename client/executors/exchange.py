@@ -18,7 +18,7 @@ from pycluster.client.errors import (
     ConnectionLostError,
     DeadlineExceededError,
 )
-from pycluster.client.routing.batch import Share
+from pycluster.client.routing.batch import NodeBatch
 from pycluster.runtime import clock
 
 
@@ -35,7 +35,7 @@ class RoundTrip:
         error: The error that ended the round trip, if any.
     """
 
-    share: Share
+    share: NodeBatch
     pool: ConnectionPool | None = None
     borrowed: Borrowed = attrs.field(factory=list)
     connection: Connection | None = None
@@ -57,8 +57,8 @@ class RoundTrip:
             self._unsent = self._unsent[connection.send_some(self._unsent) :]
         except ConnectionFailedError as exc:
             # In a pipeline, the first commands may already have been sent in full.
-            several = len(self.share.payloads) > 1
-            self.error = ConnectionLostError(exc.address, exc.reason) if several else exc
+            is_batch = len(self.share.payloads) > 1
+            self.error = ConnectionLostError(exc.address, exc.reason) if is_batch else exc
 
     @property
     def is_sending(self) -> bool:
@@ -95,7 +95,7 @@ class RoundTrip:
         except ClusterError as exc:
             self.error = exc
 
-    def give_back(self) -> None:
+    def release(self) -> None:
         """Return the connection to its pool, or close it if replies are outstanding."""
         if self.pool is None or not self.borrowed:
             return

@@ -46,13 +46,13 @@ class Executor:
         self._pools: dict[Address, ConnectionPool] = {}
         self._closed = False
         self._closing = Wakeup()
-        self._renew_refreshing()
+        self._reset_refresh_lock()
         _executors.add(self)
 
-    def _renew_refreshing(self) -> None:
+    def _reset_refresh_lock(self) -> None:
         # This one-entry pool acts as a lock: only the thread that holds the entry fetches the slot table.
-        self._refresh_over = Wakeup()
-        self._refresher: PoolEntries[Connection] = PoolEntries(1, self._refresh_over.set)
+        self._refresh_done = Wakeup()
+        self._refresh_lock: PoolEntries[Connection] = PoolEntries(1, self._refresh_done.set)
 
     def reset_after_fork(self) -> None:
         """Drop the connections in a forked child. The parent still uses them, and their threads are gone."""
@@ -60,7 +60,7 @@ class Executor:
             pool.abandon()
         self._pools = {}
         self._closing = Wakeup()
-        self._renew_refreshing()
+        self._reset_refresh_lock()
 
     def close(self) -> None:
         """Close all connections. In-flight commands of other threads still complete."""
@@ -91,20 +91,20 @@ class Executor:
         if not router.slots.loaded:
             self.ensure_loaded(deadline_ms)
         address = router.address_of(request)
-        trouble: Exception | None = None
-        if address is not None and address not in router.refresh.silent:
+        error: Exception | None = None
+        if address is not None and address not in router.refresh.unresponsive:
             try:
                 reply = self._round_trip(address, payload, request.binary, now_ms, deadline_ms)
                 if not isinstance(reply, ResponseError):
                     return reply
-                trouble = reply
+                error = reply
             except ClusterError as exc:
-                trouble = exc
+                error = exc
         # Retry as a one-item batch. Redirects are too rare to justify a batch for every call.
         batch = Batch(router, deadline_ms, retries_max)
         (item,) = batch.add([Part(request)])
-        if trouble is not None:
-            batch.settle_one(item, trouble, asked=address, now_ms=clock.monotonic_ms())
+        if error is not None:
+            batch.handle_error(item, error, source=address, now_ms=clock.monotonic_ms())
         self.drive(batch)
         if isinstance(item.reply, Exception):
             raise item.reply
@@ -113,7 +113,7 @@ class Executor:
     def replies(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
         """Execute several commands and return their replies, including errors."""
         batch = self.new_batch(timeout_ms)
-        replies = batch.take(parts)
+        replies = batch.add_operation(parts)
         self.drive(batch)
         return replies()
 
@@ -135,7 +135,9 @@ class Executor:
         """Return a telemetry context that spans all attempts of a transaction."""
         return nullcontext()
 
-    def conversation(self, commands: Sequence[Sequence[Argument]]) -> AbstractContextManager[list[Exception]]:
+    def observe_commands(
+        self, commands: Sequence[Sequence[Argument]]
+    ) -> AbstractContextManager[list[Exception]]:
         """Return a telemetry context for commands on an exclusive connection. Append error replies to its
         list.
         """
@@ -143,25 +145,25 @@ class Executor:
 
     def drive(self, batch: Batch) -> None:
         """Run a batch to completion, including redirects and retries."""
-        while batch.is_more():
+        while batch.has_pending():
             self.refresh(batch.deadline_ms)
             wait_ms = batch.wait_ms(clock.monotonic_ms())
             if wait_ms and self._closing.wait(wait_ms / 1_000):
                 self._closing.set()  # wake the next waiting thread
-                batch.skip_waits()  # each command then fails with ClosedError
-            trips = [RoundTrip(share) for share in batch.shares(clock.monotonic_ms())]
+                batch.skip_backoff()  # each command then fails with ClosedError
+            trips = [RoundTrip(share) for share in batch.node_batches(clock.monotonic_ms())]
             try:
                 for trip in trips:
                     self._connect(trip, batch.deadline_ms)
                 exchange(trips, deadline_ms=batch.deadline_ms)
                 for trip in trips:
-                    trip.give_back()
+                    trip.release()
             finally:
                 for trip in trips:
                     trip.abort()
             now_ms = clock.monotonic_ms()
             for trip in trips:
-                batch.settle(trip.share, trip.replies, trip.error, now_ms=now_ms)
+                batch.handle_replies(trip.share, trip.replies, trip.error, now_ms=now_ms)
 
     def _connect(self, trip: RoundTrip, deadline_ms: int) -> None:
         try:
@@ -213,7 +215,7 @@ class Executor:
             raise ClosedError("the client is closed")
         return pool
 
-    def router_at_hand(self) -> Router:
+    def current_router(self) -> Router:
         """Return the router, loading the slot table first. Raises the same errors as
         :meth:`ensure_loaded`.
         """
@@ -235,8 +237,8 @@ class Executor:
             raise ClosedError("the client is closed")
         borrowed: Borrowed = []
         try:
-            while not self._refresher.take(borrowed):
-                if not self._refresh_over.wait((deadline_ms - clock.monotonic_ms()) / 1_000):
+            while not self._refresh_lock.try_acquire(borrowed):
+                if not self._refresh_done.wait((deadline_ms - clock.monotonic_ms()) / 1_000):
                     raise DeadlineExceededError("the slot table", None, maybe_executed=False)
             if not self.router.slots.loaded:
                 self._fetch_slots(deadline_ms)
@@ -244,7 +246,7 @@ class Executor:
             self.router.refresh.finish(succeeded=False, now_ms=clock.monotonic_ms())
             raise
         finally:
-            self._refresher.clear(borrowed)
+            self._refresh_lock.discard(borrowed)
 
     def refresh(self, deadline_ms: int) -> None:
         """Refresh the slot table if a refresh is due. Failures are not raised."""
@@ -260,38 +262,38 @@ class Executor:
         deadline_ms = start_ms + (deadline_ms - start_ms) // 2
         borrowed: Borrowed = []
         try:
-            while not self._refresher.take(borrowed):
-                left_ms = deadline_ms - clock.monotonic_ms()
-                if not self.router.refresh.silent or not self._refresh_over.wait(left_ms / 1_000):
+            while not self._refresh_lock.try_acquire(borrowed):
+                remaining_ms = deadline_ms - clock.monotonic_ms()
+                if not self.router.refresh.unresponsive or not self._refresh_done.wait(remaining_ms / 1_000):
                     return
             if self.router.refresh.due(clock.monotonic_ms()):
                 self._fetch_slots(deadline_ms)
         except (NoNodeReachableError, ClosedError):
             self.router.refresh.finish(succeeded=False, now_ms=clock.monotonic_ms())
         finally:
-            self._refresher.clear(borrowed)
+            self._refresh_lock.discard(borrowed)
 
     def _fetch_slots(self, deadline_ms: int) -> None:
-        steps = self.router.refreshing()
+        steps = self.router.refresh_steps()
         address = next(steps)
         while True:
             start_ms = clock.monotonic_ms()
             until_ms = min(deadline_ms, start_ms + self.options.connect_timeout_ms)
-            answer: Any
+            reply: Any
             try:
-                answer = self._round_trip(address, CLUSTER_SLOTS, True, start_ms, until_ms)
+                reply = self._round_trip(address, CLUSTER_SLOTS, True, start_ms, until_ms)
             except ClosedError:
                 raise
             except ClusterError as exc:
-                answer = exc
+                reply = exc
             try:
-                address = steps.send(answer)
+                address = steps.send(reply)
             except StopIteration:
                 break
         self.router.refresh.finish(succeeded=True, now_ms=clock.monotonic_ms())
-        self._forget_pools()
+        self._close_stale_pools()
 
-    def _forget_pools(self) -> None:
+    def _close_stale_pools(self) -> None:
         """Close the pools of nodes that have left the cluster."""
         known = self.router.known_addresses()
         for address in list(self._pools):
@@ -309,16 +311,16 @@ class Executor:
         request = self.router.request_for(args, access=access, binary=binary)
         if request is not None:
             return request
-        steps = self.router.asking_for(args, access=access, binary=binary)
-        question = next(steps)
+        steps = self.router.discover_request(args, access=access, binary=binary)
+        query = next(steps)
         while True:
-            answer: Any
+            reply: Any
             try:
-                answer = self.call(question, self.options.timeout_ms)
+                reply = self.call(query, self.options.timeout_ms)
             except ResponseError as exc:
-                answer = exc
+                reply = exc
             try:
-                question = steps.send(answer)
+                query = steps.send(reply)
             except StopIteration as stop:
                 resolved: Request[Any] = stop.value
                 return resolved

@@ -9,7 +9,7 @@ from typing import Any
 
 from pycluster.client.address import Address
 from pycluster.client.executors.executor import Executor
-from pycluster.client.executors.telemetry import Telemetry, told_too
+from pycluster.client.executors.telemetry import Telemetry, with_telemetry_listener
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.command_table import command_name
 from pycluster.client.protocol.request import Part, Request
@@ -21,11 +21,11 @@ class ObservedExecutor(Executor):
     """An executor that records a span for each command."""
 
     def __init__(self, seeds: tuple[Address, ...], options: ClientOptions, telemetry: Telemetry) -> None:
-        super().__init__(seeds, told_too(options, telemetry))
+        super().__init__(seeds, with_telemetry_listener(options, telemetry))
         self._telemetry = telemetry
 
     def call(self, request: Request[Any], timeout_ms: int, retries_max: int | None = None) -> Any:
-        if not self._telemetry.has_listener():
+        if not self._telemetry.is_enabled():
             return super().call(request, timeout_ms, retries_max)
         return self._call_in_span(request, timeout_ms, retries_max)
 
@@ -34,7 +34,7 @@ class ObservedExecutor(Executor):
             return super().call(request, timeout_ms, retries_max)
 
     def replies(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
-        if not parts or not self._telemetry.has_listener():
+        if not parts or not self._telemetry.is_enabled():
             return super().replies(parts, timeout_ms)
         # The caller sees a single command, however many nodes it is split across.
         with self._telemetry.operation(command_name(parts[0].request.args)) as errors:
@@ -43,19 +43,21 @@ class ObservedExecutor(Executor):
             return replies
 
     def run_queued(self, batch: Batch) -> None:
-        if not self._telemetry.has_listener():
+        if not self._telemetry.is_enabled():
             return super().run_queued(batch)
         with self._telemetry.operation("PIPELINE", batch_size=len(batch)) as errors:
             super().run_queued(batch)
             errors += batch.errors
 
     def transaction(self) -> AbstractContextManager[Any]:
-        listened = self._telemetry.has_listener()
+        listened = self._telemetry.is_enabled()
         return self._telemetry.operation("MULTI") if listened else super().transaction()
 
-    def conversation(self, commands: Sequence[Sequence[Argument]]) -> AbstractContextManager[list[Exception]]:
-        if not self._telemetry.has_listener():
-            return super().conversation(commands)
+    def observe_commands(
+        self, commands: Sequence[Sequence[Argument]]
+    ) -> AbstractContextManager[list[Exception]]:
+        if not self._telemetry.is_enabled():
+            return super().observe_commands(commands)
         return self._telemetry.operation(command_name(commands[-1]))
 
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from opentelemetry.trace import Tracer
 
 SCOPE: Final = "pycluster.client"
-DURATIONS_S: Final = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10)
+DURATION_BUCKETS_S: Final = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10)
 """The histogram bucket boundaries that the semantic conventions recommend."""
 
 
@@ -38,8 +38,8 @@ class Telemetry:
     durations: Histogram
     events: Counter
     target: Mapping[str, Any]
-    _asked: int = 0
-    _listened: bool = False
+    _check_count: int = 0
+    _has_provider: bool = False
 
     @classmethod
     def find(cls, seeds: Sequence[Address], database: int) -> Telemetry | None:
@@ -51,7 +51,7 @@ class Telemetry:
         meter = metrics.get_meter(SCOPE)
         return cls(
             trace.get_tracer(SCOPE),
-            _durations(meter),
+            _duration_histogram(meter),
             meter.create_counter("pycluster.client.events", "{event}", "Redirects, retries and reconnects."),
             {
                 "db.system.name": "redis",
@@ -60,19 +60,19 @@ class Telemetry:
             },
         )
 
-    def has_listener(self) -> bool:
+    def is_enabled(self) -> bool:
         """Return whether the application has configured a tracer or meter provider.
 
         Until it has, instrumentation costs almost nothing. The check costs a tenth of a command's latency, so
         it runs only once every 256 commands.
         """
-        self._asked += 1
-        if not self._listened and self._asked & 0xFF == 1:
+        self._check_count += 1
+        if not self._has_provider and self._check_count & 0xFF == 1:
             from opentelemetry import metrics, trace
 
             providers = (trace.get_tracer_provider(), metrics.get_meter_provider())
-            self._listened = any("Proxy" not in type(provider).__name__ for provider in providers)
-        return self._listened
+            self._has_provider = any("Proxy" not in type(provider).__name__ for provider in providers)
+        return self._has_provider
 
     @contextlib.contextmanager
     def operation(self, name: str, *, batch_size: int = 1) -> Iterator[list[Exception]]:
@@ -84,10 +84,14 @@ class Telemetry:
 
         attributes: dict[str, Any] = {**self.target, "db.operation.name": name}
         start_s = time.perf_counter()
-        shown = attributes if batch_size < 2 else {**attributes, "db.operation.batch.size": batch_size}
+        span_attributes = (
+            attributes if batch_size < 2 else {**attributes, "db.operation.batch.size": batch_size}
+        )
         errors: list[Exception] = []
         try:
-            with self.tracer.start_as_current_span(name, kind=SpanKind.CLIENT, attributes=shown) as span:
+            with self.tracer.start_as_current_span(
+                name, kind=SpanKind.CLIENT, attributes=span_attributes
+            ) as span:
                 try:
                     yield errors
                 except Exception as exc:
@@ -95,39 +99,41 @@ class Telemetry:
                     raise
                 finally:
                     if errors:
-                        described = _described(errors[0])
-                        attributes |= described
-                        span.set_attributes(described)
+                        error_attributes = _error_attributes(errors[0])
+                        attributes |= error_attributes
+                        span.set_attributes(error_attributes)
                         span.set_status(StatusCode.ERROR, str(errors[0]))
         finally:
             self.durations.record(time.perf_counter() - start_s, attributes)
 
-    def note(self, event: Event) -> None:
+    def record_event(self, event: Event) -> None:
         """Count an event and add it to the current command's span."""
         from opentelemetry import trace
 
         kind = type(event).__name__.lower()
         self.events.add(1, {"event": kind})
-        trace.get_current_span().add_event(kind, _details(event))
+        trace.get_current_span().add_event(kind, _event_attributes(event))
 
 
-def _durations(meter: Meter) -> Histogram:
-    name, about = "db.client.operation.duration", "Duration of database client operations."
+def _duration_histogram(meter: Meter) -> Histogram:
+    name, description = "db.client.operation.duration", "Duration of database client operations."
     try:
-        return meter.create_histogram(name, "s", about, explicit_bucket_boundaries_advisory=DURATIONS_S)
+        return meter.create_histogram(
+            name, "s", description, explicit_bucket_boundaries_advisory=DURATION_BUCKETS_S
+        )
     except TypeError:  # before OpenTelemetry 1.30, only the application can set bucket boundaries
-        return meter.create_histogram(name, "s", about)
+        return meter.create_histogram(name, "s", description)
 
 
-def _described(exc: Exception) -> dict[str, str]:
+def _error_attributes(exc: Exception) -> dict[str, str]:
     cause = exc.error if isinstance(exc, PipelineError) else exc
-    described = {"error.type": type(cause).__name__}
+    error_attributes = {"error.type": type(cause).__name__}
     if isinstance(cause, ResponseError):
-        described["db.response.status_code"] = cause.code
-    return described
+        error_attributes["db.response.status_code"] = cause.code
+    return error_attributes
 
 
-def _details(event: Event) -> dict[str, Any]:
+def _event_attributes(event: Event) -> dict[str, Any]:
     if isinstance(event, Redirected):
         return {"slot": event.slot, "source": str(event.source), "target": str(event.target)}
     if isinstance(event, Retried):
@@ -139,13 +145,13 @@ def _details(event: Event) -> dict[str, Any]:
     return {"node": str(event.address)}
 
 
-def told_too(options: ClientOptions, telemetry: Telemetry) -> ClientOptions:
+def with_telemetry_listener(options: ClientOptions, telemetry: Telemetry) -> ClientOptions:
     """Return a copy of ``options`` whose ``on_event`` callback also reports to ``telemetry``."""
     listener: Callable[[Event], Any] | None = options.on_event
 
-    def tell(event: Event) -> None:
-        telemetry.note(event)
+    def on_event(event: Event) -> None:
+        telemetry.record_event(event)
         if listener is not None:
             listener(event)
 
-    return attrs.evolve(options, on_event=tell)
+    return attrs.evolve(options, on_event=on_event)

@@ -85,5 +85,5 @@ __all__ = [
 ]
 
 # Pickles refer to classes by module path, so the module paths of earlier versions must stay importable.
-_EARLIER = {"journal": journal, "locking": locking, "ring": ring}
-sys.modules.update({f"{__name__}.{name}": module for name, module in _EARLIER.items()})
+_LEGACY_MODULES = {"journal": journal, "locking": locking, "ring": ring}
+sys.modules.update({f"{__name__}.{name}": module for name, module in _LEGACY_MODULES.items()})

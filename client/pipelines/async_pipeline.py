@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from typing import Any, Generic, Self, TypeVar
 
-from pycluster.client.commands.arguments import one_by_one
+from pycluster.client.commands.arguments import split_command_name
 from pycluster.client.commands.methods import QueuedCommands
 from pycluster.client.executors.async_executor import AsyncExecutor
 from pycluster.client.pipelines.queue import (
@@ -14,18 +14,18 @@ from pycluster.client.pipelines.queue import (
     Queued,
     begin,
     block_ms,
-    leave_unanswered,
+    mark_unanswered,
     plain_requests,
     results_of,
 )
 from pycluster.client.protocol.command_table import Access
-from pycluster.client.protocol.request import Operation, Request, Target, V
+from pycluster.client.protocol.request import Operation, OperationRunner, Request, V
 from pycluster.client.protocol.resp import Argument
 
 R = TypeVar("R")
 
 
-class AsyncPipeline(QueuedCommands[V], Target, Generic[V]):
+class AsyncPipeline(QueuedCommands[V], OperationRunner, Generic[V]):
     """A queue of commands that are sent to all their nodes at once. Use it from one task only.
 
     A pipeline saves round trips but is not atomic: other clients' commands may be interleaved. Commands for
@@ -54,7 +54,7 @@ class AsyncPipeline(QueuedCommands[V], Target, Generic[V]):
         """
         request = self._executor.router.request_for(args)
         if request is not None:
-            return self._queue.add_any(request)
+            return self._queue.add_raw(request)
         # Only a server knows this command's key positions. Queueing does no I/O, so `execute` looks them up.
         queued = self._queue.add(Request[Any](args, None, Access.WRITE))
         self._unresolved.append((queued, args))
@@ -62,7 +62,7 @@ class AsyncPipeline(QueuedCommands[V], Target, Generic[V]):
 
     def execute_command(self, *args: Argument) -> Queued[Any]:
         """redis-py's name for :meth:`queue`. As in redis-py, ``"CONFIG GET"`` may be a single argument."""
-        return self.queue(*one_by_one(args))
+        return self.queue(*split_command_name(args))
 
     async def execute(
         self, *, raise_on_error: bool | None = None, timeout_s: float | None = None
@@ -88,7 +88,7 @@ class AsyncPipeline(QueuedCommands[V], Target, Generic[V]):
             await self._executor.run_queued(pending.batch)
             pending.finish()
         except BaseException:
-            leave_unanswered(queued)
+            mark_unanswered(queued)
             raise
         return results_of(
             queued, raise_on_error=self._raise_on_error if raise_on_error is None else raise_on_error

@@ -10,7 +10,7 @@ from pycluster.client.connections.async_pool import AsyncBorrowed, AsyncConnecti
 from pycluster.client.errors import ClusterError, ConnectionFailedError, ConnectionLostError
 from pycluster.client.executors.async_executor import AsyncExecutor
 from pycluster.client.pipelines.queue import DONE
-from pycluster.client.pipelines.transaction_steps import Steps, Talk, TransactionSteps
+from pycluster.client.pipelines.transaction_steps import Exchange, Steps, TransactionSteps
 from pycluster.client.protocol.request import V
 
 
@@ -23,14 +23,14 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
     """
 
     def __init__(self, executor: AsyncExecutor, *, raise_on_error: bool) -> None:
-        super().__init__(executor.router_at_hand(), raise_on_error=raise_on_error)
+        super().__init__(executor.current_router(), raise_on_error=raise_on_error)
         self._executor = executor
         self._pool: AsyncConnectionPool | None = None
         self._borrowed: AsyncBorrowed = []
 
     async def watch(self, *names: str | bytes) -> bool:
         """Watch keys, so that :meth:`execute` raises WatchError if any of them changes in the meantime."""
-        await self._drive(self._watching(names))
+        await self._drive(self._watch_steps(names))
         return True
 
     async def unwatch(self) -> bool:
@@ -45,12 +45,12 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
             WatchError: a watched key changed, and nothing was executed.
             PipelineError: a command failed. The remaining commands were still executed.
         """
-        results: list[Any] = await self._drive(self._executing())
+        results: list[Any] = await self._drive(self._exec_steps())
         return results
 
     def reset(self) -> Awaitable[None]:
         """Discard queued commands and stop watching keys; may be awaited, as in redis-py."""
-        self._queue, self._slot, self._watched_at = self._new_queue(), None, None
+        self._queue, self._slot, self._watch_node = self._new_queue(), None, None
         if self._pool is not None:
             self._pool.discard(self._borrowed)
         return DONE  # async only
@@ -60,31 +60,31 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
         try:
             step = next(steps)
             while True:
-                if isinstance(step, Talk):
-                    answer: Any = await self._talk(step)
+                if isinstance(step, Exchange):
+                    reply: Any = await self._exchange(step)
                 else:
-                    (answer,) = await self._executor.replies([step], self._executor.options.timeout_ms)
-                step = steps.send(answer)
+                    (reply,) = await self._executor.replies([step], self._executor.options.timeout_ms)
+                step = steps.send(reply)
         except StopIteration as stop:
-            if self._watched_at is None and self._pool is not None and self._borrowed:
+            if self._watch_node is None and self._pool is not None and self._borrowed:
                 self._pool.release(self._borrowed)
             return stop.value
 
-    async def _talk(self, talk: Talk) -> list[Any]:
+    async def _exchange(self, exchange: Exchange) -> list[Any]:
         pool = self._pool
         try:
-            if pool is None or not self._borrowed or pool.address != talk.node:
+            if pool is None or not self._borrowed or pool.address != exchange.node:
                 if pool is not None:
                     pool.discard(self._borrowed)
-                pool = self._pool = self._executor.pool_of(talk.node)
-            with self._executor.conversation(talk.commands) as errors:
-                replies = await pool.converse(self._borrowed, talk.commands)
+                pool = self._pool = self._executor.pool_of(exchange.node)
+            with self._executor.observe_commands(exchange.commands) as errors:
+                replies = await pool.call_many(self._borrowed, exchange.commands)
                 errors += [reply for reply in replies if isinstance(reply, Exception)]
                 return replies
         except ClusterError as exc:
             self.reset()
             self._executor.router.refresh.request()
-            if isinstance(exc, ConnectionLostError) and talk.harmless:
+            if isinstance(exc, ConnectionLostError) and exchange.read_only:
                 raise ConnectionFailedError(exc.address, exc.reason) from exc
             raise
         except BaseException:

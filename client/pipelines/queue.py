@@ -18,9 +18,9 @@ from pycluster.client.errors import (
 from pycluster.client.protocol.blocking_commands import FOREVER_MS
 from pycluster.client.protocol.request import BroadcastRequest, Operation, Part, Request, SplitRequest
 from pycluster.client.protocol.resp import pack_all
-from pycluster.client.protocol.volley import Volley
-from pycluster.client.routing.acknowledgement import follow
-from pycluster.client.routing.batch import UNANSWERED, Batch, Item
+from pycluster.client.protocol.volley import FanOut
+from pycluster.client.routing.acknowledgement import route_wait_in_pipeline
+from pycluster.client.routing.batch import UNANSWERED, Batch, BatchItem
 
 R = TypeVar("R")
 
@@ -97,8 +97,8 @@ class PendingBatch:
     """
 
     batch: Batch
-    _simple: list[tuple[Queued[Any], Request[Any], Item]] = attrs.field(factory=list, init=False)
-    _compound: list[tuple[Queued[Any], Sequence[Part], Sequence[Item]]] = attrs.field(
+    _simple: list[tuple[Queued[Any], Request[Any], BatchItem]] = attrs.field(factory=list, init=False)
+    _compound: list[tuple[Queued[Any], Sequence[Part], Sequence[BatchItem]]] = attrs.field(
         factory=list, init=False
     )
 
@@ -125,7 +125,7 @@ class PendingBatch:
                 reply = _result(request, (), (reply,))
             one.settle(reply)
         for one, parts, items in self._compound:
-            one.settle(merged(one.operation, parts, [item.reply for item in items]))
+            one.settle(merge_replies(one.operation, parts, [item.reply for item in items]))
 
 
 def _result(operation: Operation[R], parts: Sequence[Part], replies: Sequence[Any]) -> R | Exception:
@@ -137,7 +137,7 @@ def _result(operation: Operation[R], parts: Sequence[Part], replies: Sequence[An
         return UnexpectedReplyError(type(operation).__name__, str(exc))
 
 
-def merged(operation: Operation[R], parts: Sequence[Part], replies: Sequence[Any]) -> R | Exception:
+def merge_replies(operation: Operation[R], parts: Sequence[Part], replies: Sequence[Any]) -> R | Exception:
     """Merge an operation's replies into its result, or return the first error among them."""
     failed = [reply for reply in replies if isinstance(reply, Exception)]
     if failed:
@@ -150,7 +150,7 @@ def merged(operation: Operation[R], parts: Sequence[Part], replies: Sequence[Any
 
 
 @attrs.define
-class PendingVolley:
+class PendingFanOut:
     """The fan-out fast path: queued commands with one request each, which a batch executes as flat lists.
 
     Attributes:
@@ -165,7 +165,7 @@ class PendingVolley:
     @classmethod
     def begin(
         cls, queued: Sequence[Queued[Any]], requests: Sequence[Request[Any]], batch: Batch
-    ) -> PendingVolley | None:
+    ) -> PendingFanOut | None:
         """Add the commands' simple requests to ``batch``. Return None if any of them cannot be encoded."""
         try:
             payloads = pack_all([request.args for request in requests])
@@ -174,8 +174,8 @@ class PendingVolley:
             return None
         accesses = [request.access for request in requests]
         binary = [request.binary for request in requests]
-        volley = Volley(payloads, slots, accesses, binary, requests.__getitem__)
-        return cls(batch, queued, requests, batch.take_volley(volley))
+        fan_out = FanOut(payloads, slots, accesses, binary, requests.__getitem__)
+        return cls(batch, queued, requests, batch.add_fan_out(fan_out))
 
     def finish(self) -> None:
         """Decode the replies and set the results. Call this after the batch has completed."""
@@ -193,9 +193,9 @@ def plain_requests(queued: Sequence[Queued[Any]]) -> list[Request[Any]] | None:
     for request in requests:
         if (
             type(request) is not Request
-            or request.before
+            or request.prelude
             or request.block_ms
-            or request.unless_known is not None
+            or request.noscript_fallback is not None
         ):
             return None
     return requests
@@ -203,10 +203,10 @@ def plain_requests(queued: Sequence[Queued[Any]]) -> list[Request[Any]] | None:
 
 def begin(
     queued: Sequence[Queued[Any]], plain: Sequence[Request[Any]] | None, batch: Batch
-) -> PendingVolley | PendingBatch:
+) -> PendingFanOut | PendingBatch:
     """Add queued commands to ``batch``. ``plain`` is the result of :func:`plain_requests` for them."""
-    if plain is not None and (volley := PendingVolley.begin(queued, plain, batch)) is not None:
-        return volley
+    if plain is not None and (fan_out := PendingFanOut.begin(queued, plain, batch)) is not None:
+        return fan_out
     pending = PendingBatch(batch)
     pending.add(queued)
     return pending
@@ -233,10 +233,12 @@ class CommandQueue:
         self._queued.append(queued)
         return queued
 
-    def add_any(self, request: Request[R]) -> Queued[R]:
+    def add_raw(self, request: Request[R]) -> Queued[R]:
         """Queue a command that was given as raw args. Raises PipelineFullError."""
         return self.add(
-            follow(request, [one.operation for one in self._queued]) if request.block_ms else request
+            route_wait_in_pipeline(request, [one.operation for one in self._queued])
+            if request.block_ms
+            else request
         )
 
     def take(self) -> list[Queued[Any]]:
@@ -253,7 +255,7 @@ def block_ms(queued: Iterable[Queued[Any]]) -> int:
     return min(sum([getattr(one.operation, "block_ms", 0) for one in queued]), FOREVER_MS)
 
 
-def leave_unanswered(queued: Iterable[Queued[Any]]) -> None:
+def mark_unanswered(queued: Iterable[Queued[Any]]) -> None:
     """Set UnansweredError on each command that has no result, because it may have been sent."""
     for one in queued:
         if one.outcome is UNANSWERED:

@@ -9,7 +9,7 @@ from pycluster.client.commands.methods import BlockingCommands
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
 from pycluster.client.errors import ClusterError, ConnectionFailedError, ConnectionLostError
 from pycluster.client.executors.executor import Executor
-from pycluster.client.pipelines.transaction_steps import Steps, Talk, TransactionSteps
+from pycluster.client.pipelines.transaction_steps import Exchange, Steps, TransactionSteps
 from pycluster.client.protocol.request import V
 
 
@@ -21,14 +21,14 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
     """
 
     def __init__(self, executor: Executor, *, raise_on_error: bool) -> None:
-        super().__init__(executor.router_at_hand(), raise_on_error=raise_on_error)
+        super().__init__(executor.current_router(), raise_on_error=raise_on_error)
         self._executor = executor
         self._pool: ConnectionPool | None = None
         self._borrowed: Borrowed = []
 
     def watch(self, *names: str | bytes) -> bool:
         """Watch keys, so that :meth:`execute` raises WatchError if any of them changes in the meantime."""
-        self._drive(self._watching(names))
+        self._drive(self._watch_steps(names))
         return True
 
     def unwatch(self) -> bool:
@@ -43,12 +43,12 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
             WatchError: a watched key changed, and nothing was executed.
             PipelineError: a command failed. The remaining commands were still executed.
         """
-        results: list[Any] = self._drive(self._executing())
+        results: list[Any] = self._drive(self._exec_steps())
         return results
 
     def reset(self) -> None:
         """Discard queued commands and stop watching keys."""
-        self._queue, self._slot, self._watched_at = self._new_queue(), None, None
+        self._queue, self._slot, self._watch_node = self._new_queue(), None, None
         if self._pool is not None:
             self._pool.discard(self._borrowed)
 
@@ -57,31 +57,31 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
         try:
             step = next(steps)
             while True:
-                if isinstance(step, Talk):
-                    answer: Any = self._talk(step)
+                if isinstance(step, Exchange):
+                    answer: Any = self._exchange(step)
                 else:
                     (answer,) = self._executor.replies([step], self._executor.options.timeout_ms)
                 step = steps.send(answer)
         except StopIteration as stop:
-            if self._watched_at is None and self._pool is not None and self._borrowed:
+            if self._watch_node is None and self._pool is not None and self._borrowed:
                 self._pool.release(self._borrowed)
             return stop.value
 
-    def _talk(self, talk: Talk) -> list[Any]:
+    def _exchange(self, exchange: Exchange) -> list[Any]:
         pool = self._pool
         try:
-            if pool is None or not self._borrowed or pool.address != talk.node:
+            if pool is None or not self._borrowed or pool.address != exchange.node:
                 if pool is not None:
                     pool.discard(self._borrowed)
-                pool = self._pool = self._executor.pool_of(talk.node)
-            with self._executor.conversation(talk.commands) as errors:
-                replies = pool.converse(self._borrowed, talk.commands)
+                pool = self._pool = self._executor.pool_of(exchange.node)
+            with self._executor.observe_commands(exchange.commands) as errors:
+                replies = pool.call_many(self._borrowed, exchange.commands)
                 errors += [reply for reply in replies if isinstance(reply, Exception)]
                 return replies
         except ClusterError as exc:
             self.reset()
             self._executor.router.refresh.request()
-            if isinstance(exc, ConnectionLostError) and talk.harmless:
+            if isinstance(exc, ConnectionLostError) and exchange.read_only:
                 raise ConnectionFailedError(exc.address, exc.reason) from exc
             raise
         except BaseException:

@@ -9,7 +9,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 import attrs
 
 from pycluster.client.address import Address
-from pycluster.client.commands.arguments import one_by_one
+from pycluster.client.commands.arguments import split_command_name
 from pycluster.client.errors import (
     AskError,
     ConnectionFailedError,
@@ -24,9 +24,9 @@ from pycluster.client.errors import (
     maybe_executed,
 )
 from pycluster.client.options import ClientOptions
-from pycluster.client.pipelines.queue import CommandQueue, Queued, leave_unanswered, merged, results_of
+from pycluster.client.pipelines.queue import CommandQueue, Queued, mark_unanswered, merge_replies, results_of
 from pycluster.client.protocol.command_table import Access
-from pycluster.client.protocol.request import Operation, Part, Request, Target
+from pycluster.client.protocol.request import Operation, OperationRunner, Part, Request
 from pycluster.client.protocol.resp import Argument, pack
 from pycluster.client.routing.redirects import HOPS_MAX, backoff_ms
 from pycluster.client.routing.router import Router
@@ -36,28 +36,28 @@ R = TypeVar("R")
 
 
 @attrs.frozen
-class Talk:
+class Exchange:
     """Send commands on the transaction's exclusive connection. The result is the list of replies.
 
     Attributes:
         node: The node's address.
         commands: The args of each command.
-        harmless: Whether the commands are free of side effects on data.
+        read_only: Whether the commands are free of side effects on data.
     """
 
     node: Address
     commands: Sequence[Sequence[Argument]]
-    harmless: bool = True
+    read_only: bool = True
 
 
-Steps: TypeAlias = Generator[Talk | Part, Any, R]
-"""Yields commands to send and receives the replies: a list for a `Talk`, or a single reply for a `Part`."""
+Steps: TypeAlias = Generator[Exchange | Part, Any, R]
+"""Yields commands to send and receives the replies: a list for a `Exchange`, or a single reply for a `Part`."""
 
-REPEATED: Final = (WatchError, MovedError, AskError, TryAgainError, ConnectionFailedError)
+RETRYABLE_ERRORS: Final = (WatchError, MovedError, AskError, TryAgainError, ConnectionFailedError)
 """Errors that guarantee nothing was executed, so ``transaction`` can retry."""
 
 
-class Repetition:
+class TransactionRetries:
     """The retry policy of a transaction: retry with backoff until the command timeout expires."""
 
     def __init__(self, options: ClientOptions) -> None:
@@ -65,7 +65,7 @@ class Repetition:
         self._count = 0
         self._rng = clock.new_rng()
 
-    def pause_s(self, error: Exception, watch_delay_s: float | None) -> float:
+    def next_delay_s(self, error: Exception, watch_delay_s: float | None) -> float:
         """Return the delay before the next attempt, or raise ``error`` if the timeout has expired."""
         if clock.monotonic_ms() >= self._end_ms:
             error.add_note(f"gave up after {self._count + 1} attempts")
@@ -74,7 +74,7 @@ class Repetition:
         return backoff_ms(self._count, self._rng) / 1_000 if watch_delay_s is None else watch_delay_s
 
 
-class TransactionSteps(Target):
+class TransactionSteps(OperationRunner):
     """The state of a transaction: its queued commands and the node on which it watches keys.
 
     Commands are queued, except between :meth:`watch` and :meth:`multi`, when they run immediately.
@@ -86,7 +86,7 @@ class TransactionSteps(Target):
         self._raise_on_error = raise_on_error
         self._queue: CommandQueue | None = self._new_queue()
         self._slot: int | None = None
-        self._watched_at: Address | None = None
+        self._watch_node: Address | None = None
 
     def _new_queue(self) -> CommandQueue:
         return CommandQueue(self._router.options.pipeline_depth_max, self)
@@ -101,10 +101,10 @@ class TransactionSteps(Target):
         Raises:
             UsageError: its keys are in a different slot from the transaction's earlier keys.
         """
-        request = self._single(operation)
+        request = self._single_request(operation)
         if self._queue is not None:
             return self._queue.add(request)
-        return self._drive(self._asking(request))
+        return self._drive(self._immediate_steps(request))
 
     def queue(self, *args: Argument) -> Any:
         """Queue an arbitrary command, or execute it immediately between :meth:`watch` and :meth:`multi`."""
@@ -115,15 +115,15 @@ class TransactionSteps(Target):
 
     def execute_command(self, *args: Argument) -> Any:
         """redis-py's name for :meth:`queue`. As in redis-py, ``"CONFIG GET"`` may be a single argument."""
-        return self.queue(*one_by_one(args))
+        return self.queue(*split_command_name(args))
 
     def multi(self) -> None:
         """Start queueing commands, which :meth:`execute` then runs atomically."""
-        if self._queue is not None and self._watched_at is not None:
+        if self._queue is not None and self._watch_node is not None:
             raise UsageError("multi() has already been called")
         self._queue = self._new_queue()
 
-    def _single(self, operation: Operation[Any]) -> Request[Any]:
+    def _single_request(self, operation: Operation[Any]) -> Request[Any]:
         """Convert an operation to a single request."""
         if isinstance(operation, Request):
             request = operation
@@ -132,7 +132,7 @@ class TransactionSteps(Target):
             if len(parts) != 1 or parts[0].node is not None:
                 raise UsageError("all keys in a transaction must be in one slot; give them a common hash tag")
             single = parts[0].request
-            request = Request(single.args, single.key, single.access, _merging(operation, parts))
+            request = Request(single.args, single.key, single.access, _merge_decoder(operation, parts))
         self._check_slot(self._router.slot_of(request))
         return request
 
@@ -143,14 +143,14 @@ class TransactionSteps(Target):
             raise UsageError("all keys in a transaction must be in one slot; give them a common hash tag")
         self._slot = slot
 
-    def _asking(self, request: Request[R]) -> Steps[R]:
-        assert self._watched_at is not None
-        (reply,) = yield Talk(self._watched_at, [request.args], request.access is Access.READ)
+    def _immediate_steps(self, request: Request[R]) -> Steps[R]:
+        assert self._watch_node is not None
+        (reply,) = yield Exchange(self._watch_node, [request.args], request.access is Access.READ)
         if isinstance(reply, ResponseError):
             raise reply
         return request.result(reply)
 
-    def _watching(self, keys: tuple[Argument, ...]) -> Steps[None]:
+    def _watch_steps(self, keys: tuple[Argument, ...]) -> Steps[None]:
         if self._queue is None:
             raise UsageError("watch() has already been called; pass all keys in one call")
         if self._queue:
@@ -162,37 +162,37 @@ class TransactionSteps(Target):
             node = self._router.address_for(self._slot, Access.WRITE)
             if node is None:
                 raise SlotNotCoveredError(self._slot or 0)
-            (reply,) = yield Talk(node, [("WATCH", *keys)])
+            (reply,) = yield Exchange(node, [("WATCH", *keys)])
             if not isinstance(reply, ResponseError):
-                self._watched_at, self._queue = node, None
+                self._watch_node, self._queue = node, None
                 return
-            if not isinstance(reply, MovedError) or (owner := reply.address(node)) is None:
+            if not isinstance(reply, MovedError) or (target := reply.address(node)) is None:
                 raise reply
-            hops.append(str(owner))
-            self._router.slots.move(reply.slot, owner)
-            self._router.refresh.request(owner)
+            hops.append(str(target))
+            self._router.slots.move(reply.slot, target)
+            self._router.refresh.request(target)
         raise TooManyRedirectsError(self._slot or 0, tuple(hops))
 
-    def _executing(self) -> Steps[list[Any]]:
+    def _exec_steps(self) -> Steps[list[Any]]:
         queued = self._queue.take() if self._queue is not None else []
         requests = [one.operation for one in queued]
-        watched_at, self._watched_at, self._slot = self._watched_at, None, None
+        watch_node, self._watch_node, self._slot = self._watch_node, None, None
         self._queue = self._new_queue()
-        commands = [one.unless_known or one.args for one in requests if isinstance(one, Request)]
+        commands = [one.noscript_fallback or one.args for one in requests if isinstance(one, Request)]
         # Mark them unanswered until the reply arrives, because the driver may never resume this generator.
-        leave_unanswered(queued)
-        if watched_at is not None:
+        mark_unanswered(queued)
+        if watch_node is not None:
             if not queued:
-                yield Talk(watched_at, [("UNWATCH",)])
+                yield Exchange(watch_node, [("UNWATCH",)])
                 return []
-            replies = yield Talk(watched_at, [("MULTI",), *commands, ("EXEC",)], harmless=False)
+            replies = yield Exchange(watch_node, [("MULTI",), *commands, ("EXEC",)], read_only=False)
             reply = next((one for one in replies if isinstance(one, ResponseError)), replies[-1])
         elif queued:
             before = tuple(map(pack, [("MULTI",), *commands]))
             key = next(
                 (one.key for one in requests if isinstance(one, Request) and one.key is not None), None
             )
-            reply = yield Part(Request(("EXEC",), key, Access.WRITE, before=before))
+            reply = yield Part(Request(("EXEC",), key, Access.WRITE, prelude=before))
         else:
             return []
         return self._results(queued, reply)
@@ -206,9 +206,9 @@ class TransactionSteps(Target):
             for one in queued:
                 one.settle(reply if maybe_executed(reply) else NotExecutedError(f"not executed: {reply}"))
             raise reply
-        for one, answer in zip(queued, reply, strict=True):
+        for one, item in zip(queued, reply, strict=True):
             operation = one.operation
-            one.settle(merged(operation, operation.parts(self._router.slots), [answer]))
+            one.settle(merge_replies(operation, operation.parts(self._router.slots), [item]))
         return results_of(queued, raise_on_error=self._raise_on_error)
 
     def __len__(self) -> int:
@@ -218,5 +218,5 @@ class TransactionSteps(Target):
         return True
 
 
-def _merging(operation: Operation[R], parts: Sequence[Part]) -> Callable[[Any], R]:
+def _merge_decoder(operation: Operation[R], parts: Sequence[Part]) -> Callable[[Any], R]:
     return lambda reply: operation.merge(parts, [reply])

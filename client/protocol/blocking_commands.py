@@ -10,28 +10,28 @@ from pycluster.client.protocol.resp import Argument, encode
 FOREVER_MS: Final = 2**31 - 1
 """About 24 days, the longest socket timeout that the operating system supports."""
 
-_SECONDS_AT: Final[Mapping[str, int]] = {
+_TIMEOUT_S_INDEX: Final[Mapping[str, int]] = {
     **dict.fromkeys(("BLPOP", "BRPOP", "BZPOPMIN", "BZPOPMAX", "BRPOPLPUSH"), -1),
     "BLMOVE": -1,
     "BLMPOP": 1,
     "BZMPOP": 1,
 }
 """The argument index of each command's timeout, for commands whose timeout is in seconds."""
-_MILLISECONDS_AT: Final[Mapping[str, int]] = {"WAIT": -1, "WAITAOF": -1}
-_STREAMS: Final = ("XREAD", "XREADGROUP")
+_TIMEOUT_MS_INDEX: Final[Mapping[str, int]] = {"WAIT": -1, "WAITAOF": -1}
+_STREAM_READS: Final = ("XREAD", "XREADGROUP")
 
-BLOCKING: Final = frozenset((*_SECONDS_AT, *_MILLISECONDS_AT, *_STREAMS))
+BLOCKING: Final = frozenset((*_TIMEOUT_S_INDEX, *_TIMEOUT_MS_INDEX, *_STREAM_READS))
 
 
 def block_ms(name: str, args: Sequence[Argument]) -> int:
     """Return how long a command may block on the server in milliseconds, or 0 if it does not block."""
     try:
-        if name in _STREAMS:
+        if name in _STREAM_READS:
             return _block_option(args)
         limit_ms = (
-            float(args[_SECONDS_AT[name]]) * 1_000
-            if name in _SECONDS_AT
-            else float(args[_MILLISECONDS_AT[name]])
+            float(args[_TIMEOUT_S_INDEX[name]]) * 1_000
+            if name in _TIMEOUT_S_INDEX
+            else float(args[_TIMEOUT_MS_INDEX[name]])
         )
     except (IndexError, ValueError):
         return 0  # malformed arguments: let the server report the error

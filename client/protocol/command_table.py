@@ -36,53 +36,53 @@ class CommandSpec:
 
     Attributes:
         access: Whether the command writes and is safe to retry.
-        key_at: The index of the first key, or 0 if it has no fixed position.
-        count_at: The index of the numkeys argument that precedes the keys, or 0 if there is none.
+        key_index: The index of the first key, or 0 if it has no fixed position.
+        numkeys_index: The index of the numkeys argument that precedes the keys, or 0 if there is none.
         options: The options that may precede the keys, each with its number of arguments. The keys follow the
             option that maps to :data:`KEYS_FOLLOW`.
-        ask_server: Only the server can locate the keys (COMMAND GETKEYS).
+        needs_getkeys: Only the server can locate the keys (COMMAND GETKEYS).
         stateful: The command changes connection state, so it must not use a shared connection.
     """
 
     access: Access = Access.WRITE
-    key_at: int = 0
-    count_at: int = 0
+    key_index: int = 0
+    numkeys_index: int = 0
     options: Mapping[bytes, int] | None = None
-    ask_server: bool = False
+    needs_getkeys: bool = False
     stateful: bool = False
 
     def first_key(self, args: Sequence[Argument]) -> Argument | None:
         """Return the first key in ``args``, which include the command name, or None if there is no key."""
-        if self.key_at:
-            return args[self.key_at] if len(args) > self.key_at else None
-        if self.count_at:
-            counted = len(args) > self.count_at + 1 and encode(args[self.count_at]) != b"0"
-            return args[self.count_at + 1] if counted else None
+        if self.key_index:
+            return args[self.key_index] if len(args) > self.key_index else None
+        if self.numkeys_index:
+            has_keys = len(args) > self.numkeys_index + 1 and encode(args[self.numkeys_index]) != b"0"
+            return args[self.numkeys_index + 1] if has_keys else None
         if self.options is not None:
-            return _after_options(args, self.options)
+            return _key_after_options(args, self.options)
         return None
 
 
 KEYS_FOLLOW: Final = -1
 
 
-def _after_options(args: Sequence[Argument], options: Mapping[bytes, int]) -> Argument | None:
+def _key_after_options(args: Sequence[Argument], options: Mapping[bytes, int]) -> Argument | None:
     """Return the argument after the option that introduces the keys, such as STREAMS.
 
     The arguments of other options are skipped, because they could be mistaken for option names.
     """
     position = 1
     while position < len(args) - 1:
-        taken = options.get(encode(args[position]).upper())
-        if taken is None:
+        arg_count = options.get(encode(args[position]).upper())
+        if arg_count is None:
             return None
-        if taken == KEYS_FOLLOW:
+        if arg_count == KEYS_FOLLOW:
             return args[position + 1]
-        position += 1 + taken
+        position += 1 + arg_count
     return None
 
 
-_FIRST: Final = {
+_KEY_AT_INDEX_1: Final = {
     Access.READ: """
         BITCOUNT BITFIELD_RO BITPOS DIGEST DUMP EXISTS EXPIRETIME GEODIST GEOHASH GEOPOS GEORADIUSBYMEMBER_RO
         GEORADIUS_RO GEOSEARCH GET GETBIT GETRANGE HEXISTS HEXPIRETIME HGET HGETALL HKEYS HLEN HMGET
@@ -102,22 +102,22 @@ _FIRST: Final = {
         XTRIM ZADD ZDIFFSTORE ZINCRBY ZINTERSTORE ZPOPMAX ZPOPMIN ZRANGESTORE ZREM ZREMRANGEBYLEX
         ZREMRANGEBYRANK ZREMRANGEBYSCORE ZUNIONSTORE""",
 }
-_SECOND: Final = {
+_KEY_AT_INDEX_2: Final = {
     Access.READ: """
         MEMORY|USAGE OBJECT|ENCODING OBJECT|FREQ OBJECT|IDLETIME OBJECT|REFCOUNT XINFO|CONSUMERS XINFO|GROUPS
         XINFO|STREAM""",
     Access.WRITE: "BITOP XGROUP|CREATE XGROUP|CREATECONSUMER XGROUP|DELCONSUMER XGROUP|DESTROY XGROUP|SETID",
 }
-_COUNTED: Final = {
+_KEYS_AFTER_NUMKEYS: Final = {
     (1, Access.READ): "SINTERCARD ZDIFF ZINTER ZINTERCARD ZUNION",
     (1, Access.WRITE): "LMPOP MSETEX ZMPOP",
     (2, Access.READ): "EVALSHA_RO EVAL_RO FCALL_RO",
     (2, Access.WRITE): "BLMPOP BZMPOP EVAL EVALSHA FCALL",
 }
-_STREAMS: Final = {b"COUNT": 1, b"BLOCK": 1, b"STREAMS": KEYS_FOLLOW}
-_AFTER_OPTIONS: Final = {
-    "XREAD": CommandSpec(access=Access.READ, options=_STREAMS),
-    "XREADGROUP": CommandSpec(options={**_STREAMS, b"GROUP": 2, b"NOACK": 0, b"CLAIM": 1}),
+_XREAD_OPTIONS: Final = {b"COUNT": 1, b"BLOCK": 1, b"STREAMS": KEYS_FOLLOW}
+_KEYS_AFTER_OPTIONS: Final = {
+    "XREAD": CommandSpec(access=Access.READ, options=_XREAD_OPTIONS),
+    "XREADGROUP": CommandSpec(options={**_XREAD_OPTIONS, b"GROUP": 2, b"NOACK": 0, b"CLAIM": 1}),
 }
 _KEYLESS: Final = {
     Access.READ: "DBSIZE ECHO INFO KEYS LASTSAVE LOLWUT PING RANDOMKEY ROLE SCAN TIME",
@@ -132,43 +132,43 @@ _CONTAINERS: Final = """
     ACL CLIENT CLUSTER COMMAND COMMANDLOG CONFIG FUNCTION LATENCY MEMORY MODULE OBJECT PUBSUB SCRIPT SLOWLOG
     XGROUP XINFO"""
 
-_SET: Final = CommandSpec(access=Access.IDEMPOTENT, key_at=1)
-_SET_ONCE: Final = CommandSpec(access=Access.WRITE, key_at=1)
+_SET: Final = CommandSpec(access=Access.IDEMPOTENT, key_index=1)
+_SET_NOT_RETRYABLE: Final = CommandSpec(access=Access.WRITE, key_index=1)
 # The SET options that are safe to retry, each with its number of arguments. With any other option, a retried
 # SET may see or return a different value than the first attempt.
-_SET_REPEATABLE: Final = {b"XX": 0, b"KEEPTTL": 0, b"EX": 1, b"PX": 1, b"EXAT": 1, b"PXAT": 1}
+_SET_RETRYABLE_OPTIONS: Final = {b"XX": 0, b"KEEPTTL": 0, b"EX": 1, b"PX": 1, b"EXAT": 1, b"PXAT": 1}
 
 LEARNED_MAX: Final = 1_000
 """The maximum number of cached COMMAND INFO results, so that bogus command names cannot exhaust memory."""
 
 
-def _built_in() -> dict[str, CommandSpec]:
+def _build_table() -> dict[str, CommandSpec]:
     table: dict[str, CommandSpec] = {}
-    for access, names in _FIRST.items():
-        table |= dict.fromkeys(names.split(), CommandSpec(access=access, key_at=1))
-    for access, names in _SECOND.items():
-        table |= dict.fromkeys(names.split(), CommandSpec(access=access, key_at=2))
-    for (count_at, access), names in _COUNTED.items():
-        table |= dict.fromkeys(names.split(), CommandSpec(access=access, count_at=count_at))
-    table |= _AFTER_OPTIONS | {"SET": _SET}
+    for access, names in _KEY_AT_INDEX_1.items():
+        table |= dict.fromkeys(names.split(), CommandSpec(access=access, key_index=1))
+    for access, names in _KEY_AT_INDEX_2.items():
+        table |= dict.fromkeys(names.split(), CommandSpec(access=access, key_index=2))
+    for (numkeys_index, access), names in _KEYS_AFTER_NUMKEYS.items():
+        table |= dict.fromkeys(names.split(), CommandSpec(access=access, numkeys_index=numkeys_index))
+    table |= _KEYS_AFTER_OPTIONS | {"SET": _SET}
     for access, names in _KEYLESS.items():
         table |= dict.fromkeys(names.split(), CommandSpec(access=access))
     table |= dict.fromkeys(_STATEFUL.split(), CommandSpec(stateful=True))
     return table
 
 
-BUILT_IN: Final = _built_in()
+BUILT_IN: Final = _build_table()
 CONTAINERS: Final = frozenset(_CONTAINERS.split())
 
 
-def _is_repeatable(options: Sequence[Argument]) -> bool:
+def _is_set_retryable(options: Sequence[Argument]) -> bool:
     """Return whether a SET with these options is safe to retry."""
     position = 0
     while position < len(options):
-        taken = _SET_REPEATABLE.get(encode(options[position]).upper())
-        if taken is None:
+        arg_count = _SET_RETRYABLE_OPTIONS.get(encode(options[position]).upper())
+        if arg_count is None:
             return False
-        position += 1 + taken
+        position += 1 + arg_count
     return True
 
 
@@ -197,8 +197,8 @@ class CommandTable:
             if spec is None:
                 # All subcommands that take keys are built in, so an unknown one is keyless.
                 return CommandSpec() if full_name.partition("|")[0] in CONTAINERS else None
-        if spec is _SET and len(args) > 3 and not _is_repeatable(args[3:]):
-            return _SET_ONCE
+        if spec is _SET and len(args) > 3 and not _is_set_retryable(args[3:]):
+            return _SET_NOT_RETRYABLE
         return spec
 
     def learn(self, name: str, reply: Any) -> CommandSpec:
@@ -224,8 +224,8 @@ def _spec_from_entry(entry: Sequence[Any]) -> CommandSpec:
 
     Raises ``TypeError``, ``ValueError`` or ``IndexError`` if the entry is malformed.
     """
-    flags, key_at = frozenset(bytes(flag) for flag in entry[2]), int(entry[3])
+    flags, key_index = frozenset(bytes(flag) for flag in entry[2]), int(entry[3])
     access = Access.READ if b"readonly" in flags else Access.WRITE
-    if key_at > 0:
-        return CommandSpec(access=access, key_at=key_at)
-    return CommandSpec(access=access, ask_server=b"movablekeys" in flags)
+    if key_index > 0:
+        return CommandSpec(access=access, key_index=key_index)
+    return CommandSpec(access=access, needs_getkeys=b"movablekeys" in flags)

@@ -1,7 +1,7 @@
 """Request objects, and the machinery that turns one command definition into a method of every client.
 
 Each command is written once, as a :class:`CommandSet` method that only builds an :class:`Operation`. Each
-client implements :meth:`Target.run` to execute or queue that operation. Type checkers and editors use
+client implements :meth:`OperationRunner.run` to execute or queue that operation. Type checkers and editors use
 ``commands/methods.pyi``, which is generated from the same definitions.
 """
 
@@ -19,7 +19,7 @@ from pycluster.client.address import Address
 from pycluster.client.errors import InvalidCallError, UnexpectedReplyError, UsageError
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.resp import Argument, encode_all, pack, template
-from pycluster.client.protocol.volley import Volley
+from pycluster.client.protocol.volley import FanOut
 from pycluster.client.slots import key_slots
 
 R = TypeVar("R")
@@ -69,10 +69,10 @@ class Request(Operation[R]):
         access: Whether the command writes and is safe to retry.
         decode: Converts the reply to the result. If None, the reply is returned unchanged.
         binary: Keep strings in the reply as bytes, even with ``decode_responses``.
-        before: Encoded commands to send immediately before this one on the same connection, such as the
+        prelude: Encoded commands to send immediately before this one on the same connection, such as the
             commands that an EXEC executes. Their replies are discarded. Only batches send them.
         block_ms: How long the server may block before replying. This is added to the timeout.
-        unless_known: The EVAL command to send instead if the node replies NOSCRIPT.
+        noscript_fallback: The EVAL command to send instead if the node replies NOSCRIPT.
     """
 
     args: tuple[Argument, ...]
@@ -80,9 +80,9 @@ class Request(Operation[R]):
     access: Access
     decode: Callable[[Any], R] | None = None
     binary: bool = False
-    before: tuple[bytes, ...] = ()
+    prelude: tuple[bytes, ...] = ()
     block_ms: int = 0
-    unless_known: tuple[Argument, ...] | None = None
+    noscript_fallback: tuple[Argument, ...] | None = None
 
     def parts(self, topology: Topology) -> list[Part]:
         return [Part(self)]
@@ -173,15 +173,15 @@ class SplitParts(Sequence[Part]):
     slots: list[int]
     positions: list[list[int]]
 
-    def volley(self) -> Volley:
-        """Encode all parts as a :class:`Volley`. Raises ``ArgumentError`` if an argument cannot be
+    def to_fan_out(self) -> FanOut:
+        """Encode all parts as a :class:`FanOut`. Raises ``ArgumentError`` if an argument cannot be
         encoded.
         """
         operation, keys = self.operation, self.keys
         if len(operation.items[0]) == 1:
-            alone = template(operation.name, 1)
+            single_key_template = template(operation.name, 1)
             payloads = [
-                alone % (len(keys[positions[0]]), keys[positions[0]])
+                single_key_template % (len(keys[positions[0]]), keys[positions[0]])
                 if len(positions) == 1  # the common case when keys span many slots
                 else pack((operation.name, *[keys[position] for position in positions]))
                 for positions in self.positions
@@ -189,12 +189,12 @@ class SplitParts(Sequence[Part]):
         else:
             payloads = [pack(part.request.args) for part in self]
         count = len(payloads)
-        return Volley(
+        return FanOut(
             payloads,
             self.slots,
             [operation.access] * count,
             [False] * count,
-            lambda place: self[place].request,
+            lambda part_index: self[part_index].request,
         )
 
     @overload
@@ -203,7 +203,7 @@ class SplitParts(Sequence[Part]):
     def __getitem__(self, index: slice) -> list[Part]: ...
     def __getitem__(self, index: int | slice) -> Part | list[Part]:
         if isinstance(index, slice):
-            return [self[place] for place in range(len(self))[index]]
+            return [self[part_index] for part_index in range(len(self))[index]]
         return self.operation.part(self.positions[index], self.slots[index])
 
     def __len__(self) -> int:
@@ -235,7 +235,7 @@ class BroadcastRequest(Operation[R]):
         return self.combine(replies)
 
 
-class Target(ABC):
+class OperationRunner(ABC):
     """Base class of clients and pipelines, which decide how the operations of their command methods run."""
 
     @abstractmethod
@@ -252,13 +252,13 @@ def command(build: B) -> B:
     """Mark a request builder in a :class:`CommandSet`, so that it becomes a method of every client."""
     build.is_command = True  # type: ignore[attr-defined]
     # Make help() show the result type that users get, not the request type.
-    returned = build.__annotations__.get("return", "")
-    if "Request[" in returned:
-        build.__annotations__["return"] = returned.partition("[")[2][:-1]
+    return_annotation = build.__annotations__.get("return", "")
+    if "Request[" in return_annotation:
+        build.__annotations__["return"] = return_annotation.partition("[")[2][:-1]
     return build
 
 
-def renamed(**names: str) -> Callable[[B], B]:
+def keyword_aliases(**names: str) -> Callable[[B], B]:
     """Accept redis-py's keyword names as aliases of a command's parameters. Apply below :func:`command`."""
 
     def decorate(build: B) -> B:
@@ -269,7 +269,7 @@ def renamed(**names: str) -> Callable[[B], B]:
 
 
 @functools.cache
-def _method(build: Callable[..., Operation[Any]]) -> Callable[..., Any]:
+def _make_method(build: Callable[..., Operation[Any]]) -> Callable[..., Any]:
     """Wrap a builder in a client method that builds the operation and runs it. All clients share it."""
     names: dict[str, str] | None = getattr(build, "names", None)
 
@@ -297,16 +297,16 @@ def _invalid_call(
     build: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any], cause: Exception
 ) -> InvalidCallError:
     """Build an error that shows the types of the actual arguments next to the method's signature."""
-    given = [type(one).__name__ for one in args[:_TYPES_SHOWN_MAX]]
-    given += [f"{name}={type(one).__name__}" for name, one in kwargs.items()]
+    actual = [type(item).__name__ for item in args[:_TYPES_SHOWN_MAX]]
+    actual += [f"{name}={type(item).__name__}" for name, item in kwargs.items()]
     _self, *parameters = inspect.signature(build).parameters.values()
-    expected = ", ".join(str(one).replace("'", "") for one in parameters)
+    expected = ", ".join(str(item).replace("'", "") for item in parameters)
     name = build.__name__
-    return InvalidCallError(f"invalid call {name}({', '.join(given)}): {cause}; expected {name}({expected})")
+    return InvalidCallError(f"invalid call {name}({', '.join(actual)}): {cause}; expected {name}({expected})")
 
 
 class CommandSet(Generic[V]):
-    """Base class of a command family. A client inherits from its families and from :class:`Target`.
+    """Base class of a command family. A client inherits from its families and from :class:`OperationRunner`.
 
     Attributes:
         scripts: The sources of the scripts that the client has loaded, by digest.
@@ -316,9 +316,9 @@ class CommandSet(Generic[V]):
 
     def __init_subclass__(cls, **kwargs: Any) -> None:
         super().__init_subclass__(**kwargs)
-        if not issubclass(cls, Target):
+        if not issubclass(cls, OperationRunner):
             return
         for base in cls.__mro__[1:]:
             for name, build in list(vars(base).items()):
                 if getattr(build, "is_command", False) and name not in vars(cls):
-                    setattr(cls, name, _method(build))
+                    setattr(cls, name, _make_method(build))

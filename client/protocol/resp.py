@@ -19,7 +19,7 @@ Argument: TypeAlias = bytes | bytearray | memoryview | str | int | float
 # The hiredis stub wrongly declares a tuple of exactly one item, and has no return type.
 _pack: Final[Callable[[tuple[Argument, ...]], bytes]] = hiredis.pack_command  # type: ignore[assignment]
 
-_PACKED_AS_THEY_ARE: Final = frozenset((bytes, str))
+_PASSTHROUGH_TYPES: Final = frozenset((bytes, str))
 _NUMBERS: Final = frozenset((int, float))
 
 INCOMPLETE: Final = object()
@@ -38,13 +38,13 @@ def pack(args: Sequence[Argument]) -> bytes:
         # hiredis accepts other types too, but not safely. The interpreter crashes if a signal handler raises
         # while hiredis converts a number. NumPy floats are sent as their repr (``np.float64(1.5)``), and a
         # strided memoryview is sent with the bytes that it should skip.
-        if type(arg) not in _PACKED_AS_THEY_ARE:
+        if type(arg) not in _PASSTHROUGH_TYPES:
             args = list(args)
-            for position, one in enumerate(args):
-                if type(one) in _NUMBERS:
-                    args[position] = repr(one)
-                elif type(one) not in _PACKED_AS_THEY_ARE:
-                    args[position] = encode(one, position)
+            for position, value in enumerate(args):
+                if type(value) in _NUMBERS:
+                    args[position] = repr(value)
+                elif type(value) not in _PASSTHROUGH_TYPES:
+                    args[position] = encode(value, position)
             break
     try:
         return _pack(args if type(args) is tuple else tuple(args))
@@ -54,7 +54,7 @@ def pack(args: Sequence[Argument]) -> bytes:
 
 def pack_all(commands: Sequence[tuple[Argument, ...]]) -> list[bytes]:
     """Encode many commands like :func:`pack`. This is twice as fast if all arguments are strings."""
-    if _PACKED_AS_THEY_ARE.issuperset(map(type, chain.from_iterable(commands))):
+    if _PASSTHROUGH_TYPES.issuperset(map(type, chain.from_iterable(commands))):
         with suppress(ValueError):  # see `pack`
             return list(map(_pack, commands))
     return list(map(pack, commands))
@@ -131,7 +131,7 @@ class ReplyParser:
         # Never request decoding from a reader that has no encoding: it would use a null codec.
         return self._reader.gets(self._decode and not binary)
 
-    def whole_replies(self) -> Iterator[Any]:
+    def complete_replies(self) -> Iterator[Any]:
         """Iterate over all complete replies. Faster than :meth:`next_reply`: no Python call per reply."""
         return iter(partial(self._reader.gets, self._decode), INCOMPLETE)
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 @attrs.define(eq=False)
-class Volley:
+class FanOut:
     """Many commands as parallel lists, indexed by command position.
 
     Attributes:
@@ -42,17 +42,19 @@ class Volley:
     replies: list[Any] = attrs.field(init=False)
 
     @replies.default
-    def _none_yet(self) -> list[Any]:
+    def _empty_replies(self) -> list[Any]:
         return [None] * len(self.payloads)
 
-    def split(self, addresses: Iterable[Address | None]) -> dict[Address | None, list[int]]:
+    def group_by_node(self, addresses: Iterable[Address | None]) -> dict[Address | None, list[int]]:
         """Group the command positions by target node."""
         by_node: defaultdict[Address | None, list[int]] = defaultdict(list)
         for position, address in enumerate(addresses):
             by_node[address].append(position)
         return by_node
 
-    def take(self, positions: list[int], replies: Sequence[Any]) -> tuple[list[int], list[ResponseError]]:
+    def store_replies(
+        self, positions: list[int], replies: Sequence[Any]
+    ) -> tuple[list[int], list[ResponseError]]:
         """Store the replies from one node.
 
         Args:
@@ -63,14 +65,14 @@ class Volley:
             The positions that have no result, and the error replies. Rejected commands come first, in the
             order of their errors, followed by unanswered commands.
         """
-        mine = self.replies
+        stored = self.replies
         for position, reply in zip(positions, replies, strict=False):
-            mine[position] = reply
+            stored[position] = reply
         unanswered = positions[len(replies) :]
         # Check each distinct type, because checking each reply would cost more than storing them all.
         if not any(issubclass(kind, ResponseError) for kind in set(map(type, replies))):
             return unanswered, []
-        refused = [
-            position for position in positions[: len(replies)] if isinstance(mine[position], ResponseError)
+        rejected = [
+            position for position in positions[: len(replies)] if isinstance(stored[position], ResponseError)
         ]
-        return refused + unanswered, [mine[position] for position in refused]
+        return rejected + unanswered, [stored[position] for position in rejected]

@@ -55,7 +55,9 @@ class AsyncPubSub(AsyncSubscriber):
         """
         wait_ms = round((60 if timeout is None else timeout) * 1_000)
         while True:
-            message: Message | None = await self._drive(self._getting(wait_ms, ignore_subscribe_messages))
+            message: Message | None = await self._drive(
+                self._get_message_steps(wait_ms, ignore_subscribe_messages)
+            )
             if message is not None or timeout is not None:
                 return message
 
@@ -74,7 +76,7 @@ class AsyncPubSub(AsyncSubscriber):
         try:
             step = next(steps)
             while True:
-                step = steps.send(await self._do(step))
+                step = steps.send(await self._execute_step(step))
         except StopIteration as stop:
             return stop.value
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import anyio
 
-from pycluster.client.connections.async_connection import AsyncConnection, unwrapped
+from pycluster.client.connections.async_connection import AsyncConnection, unwrap_exception_group
 from pycluster.client.connections.event_loop import now_ms
 from pycluster.client.errors import ClusterError, DeadlineExceededError
 from pycluster.client.executors.async_executor import AsyncExecutor
@@ -20,7 +20,7 @@ class AsyncSubscriber(SubscriberSteps):
         super().__init__(executor.router, ignore_subscribe_messages=ignore_subscribe_messages)
         self._executor = executor
 
-    async def _do(self, step: Open | Send | Wait | Refresh) -> Any:
+    async def _execute_step(self, step: Open | Send | Wait | Refresh) -> Any:
         if isinstance(step, Wait):
             return await _readable(step)
         options = self._executor.options
@@ -48,7 +48,7 @@ async def _readable(step: Wait) -> list[AsyncConnection]:
     with anyio.move_on_after(step.wait_ms / 1_000):
         if not step.connections:
             await anyio.sleep_forever()
-        with unwrapped():
+        with unwrap_exception_group():
             async with anyio.create_task_group() as group:
                 for connection in step.connections:
                     group.start_soon(watch, connection)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from pycluster.client.pubsub.pubsub import PubSub
 
-PAUSE_S_MIN: Final = 0.1
+POLL_INTERVAL_S_MIN: Final = 0.1
 """Minimum interval between checks of the stop flag. Messages are still handled as they arrive."""
 
 ErrorHandler = Callable[[BaseException, "PubSub", "SubscriberThread"], Any]
@@ -30,14 +30,14 @@ class SubscriberThread(threading.Thread):
         self, subscriber: PubSub, sleep_time: float, daemon: bool, exception_handler: ErrorHandler | None
     ) -> None:
         super().__init__(name="pycluster subscriber", daemon=daemon)
-        self._subscriber, self._wait_s = subscriber, max(sleep_time, PAUSE_S_MIN)
+        self._subscriber, self._wait_s = subscriber, max(sleep_time, POLL_INTERVAL_S_MIN)
         self._exception_handler = exception_handler
-        self._ending = threading.Event()
+        self._stopping = threading.Event()
 
     def run(self) -> None:
         """Dispatch messages until stopped."""
         try:
-            while not self._ending.is_set():
+            while not self._stopping.is_set():
                 try:
                     self._subscriber.get_message(ignore_subscribe_messages=True, timeout=self._wait_s)
                 except BaseException as exc:
@@ -49,6 +49,6 @@ class SubscriberThread(threading.Thread):
 
     def stop(self, timeout: float | None = None) -> None:
         """Stop the thread and wait up to ``timeout`` seconds for it to exit. Safe to call from a handler."""
-        self._ending.set()
+        self._stopping.set()
         if threading.current_thread() is not self and self.is_alive():
             self.join(timeout)

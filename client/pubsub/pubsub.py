@@ -56,7 +56,7 @@ class PubSub(Subscriber):
         """
         wait_ms = round((60 if timeout is None else timeout) * 1_000)
         while True:
-            message: Message | None = self._drive(self._getting(wait_ms, ignore_subscribe_messages))
+            message: Message | None = self._drive(self._get_message_steps(wait_ms, ignore_subscribe_messages))
             if message is not None or timeout is not None:
                 return message
 
@@ -75,7 +75,7 @@ class PubSub(Subscriber):
         try:
             step = next(steps)
             while True:
-                step = steps.send(self._do(step))
+                step = steps.send(self._execute_step(step))
         except StopIteration as stop:
             return stop.value
 

@@ -42,7 +42,7 @@ class Subscriber(SubscriberSteps):
         thread.start()
         return thread
 
-    def _do(self, step: Open | Send | Wait | Refresh) -> Any:
+    def _execute_step(self, step: Open | Send | Wait | Refresh) -> Any:
         options = self._executor.options
         deadline_ms = clock.monotonic_ms() + options.timeout_ms
         try:

@@ -31,10 +31,14 @@ Message: TypeAlias = dict[str, Any]
 
 Handler: TypeAlias = Callable[[Message], Any]
 
-_CONFIRMED: Final = ("subscribe", "psubscribe", "ssubscribe")
-_ENDED: Final = {"unsubscribe": "subscribe", "punsubscribe": "psubscribe", "sunsubscribe": "ssubscribe"}
-_CHANGES: Final = (*_CONFIRMED, *_ENDED)
-_MESSAGES: Final = {"message": "subscribe", "pmessage": "psubscribe", "smessage": "ssubscribe"}
+_SUBSCRIBE_KINDS: Final = ("subscribe", "psubscribe", "ssubscribe")
+_UNSUBSCRIBE_KINDS: Final = {
+    "unsubscribe": "subscribe",
+    "punsubscribe": "psubscribe",
+    "sunsubscribe": "ssubscribe",
+}
+_CONFIRMATION_KINDS: Final = (*_SUBSCRIBE_KINDS, *_UNSUBSCRIBE_KINDS)
+_MESSAGE_KINDS: Final = {"message": "subscribe", "pmessage": "psubscribe", "smessage": "ssubscribe"}
 
 
 @attrs.frozen
@@ -69,7 +73,7 @@ class Refresh:
 
 Steps: TypeAlias = Generator[Open | Send | Wait | Refresh, Any, R]
 
-Name: TypeAlias = tuple[str, bytes]
+SubscriptionKey: TypeAlias = tuple[str, bytes]
 """Identifies a subscription: the subscribe command, and the channel or pattern."""
 
 
@@ -79,13 +83,13 @@ class _Link:
 
     Attributes:
         connection: The connection.
-        heard_ms: When data was last received.
-        asked_ms: When the last PING was sent.
+        last_received_ms: When data was last received.
+        last_ping_ms: When the last PING was sent.
     """
 
     connection: Channel
-    heard_ms: int
-    asked_ms: int = 0
+    last_received_ms: int
+    last_ping_ms: int = 0
 
 
 @attrs.define(eq=False)
@@ -114,8 +118,8 @@ class SubscriberSteps:
 
     def __init__(self, router: Router, *, ignore_subscribe_messages: bool) -> None:
         self._router = router
-        self._ignore = ignore_subscribe_messages
-        self._subscriptions: dict[Name, _Subscription] = {}
+        self._ignore_confirmations = ignore_subscribe_messages
+        self._subscriptions: dict[SubscriptionKey, _Subscription] = {}
         self._links: dict[Address | None, _Link] = {}
         self._messages: deque[Message] = deque()
         self._failures = 0
@@ -149,26 +153,34 @@ class SubscriberSteps:
             subscription = self._subscriptions.pop((command, name), None)
             if subscription is not None and subscription.link is not None:
                 by_link.setdefault(subscription.link, []).append(name)
-        ending = next(word for word, begun in _ENDED.items() if begun == command)
-        for link, gone in by_link.items():
-            error = yield Send(link.connection, pack((ending.upper(), *gone)))
+        unsubscribe_command = next(
+            word for word, subscribe_command in _UNSUBSCRIBE_KINDS.items() if subscribe_command == command
+        )
+        for link, channels in by_link.items():
+            error = yield Send(link.connection, pack((unsubscribe_command.upper(), *channels)))
             if error is not None:
                 self._drop(link)
 
     def _subscribe_missing(self) -> Steps[None]:
         """Establish the subscriptions that have no connection."""
-        waiting: dict[Address | None, list[Name]] = {}
+        waiting: dict[Address | None, list[SubscriptionKey]] = {}
         for name, subscription in self._subscriptions.items():
             if subscription.link is None:
                 waiting.setdefault(self._node_of(name), []).append(name)
         failed = False
-        for place, names in waiting.items():
-            link = yield from self._link_to(place)
+        for address, names in waiting.items():
+            link = yield from self._link_to(address)
             failed = link is None or failed
-            for command in _CONFIRMED if link is not None else ():
-                mine = [name for kind, name in names if kind == command]
+            for command in _SUBSCRIBE_KINDS if link is not None else ():
+                channels = [name for kind, name in names if kind == command]
                 # One SSUBSCRIBE cannot span several slots, so send one per channel.
-                for group in [[name] for name in mine] if command == "ssubscribe" else [mine] if mine else []:
+                for group in (
+                    [[name] for name in channels]
+                    if command == "ssubscribe"
+                    else [channels]
+                    if channels
+                    else []
+                ):
                     assert link is not None
                     error = yield Send(link.connection, pack((command.upper(), *group)))
                     if error is not None:
@@ -180,53 +192,53 @@ class SubscriberSteps:
         self._failures = self._failures + 1 if failed else 0
         self._next_try_ms = clock.monotonic_ms() + backoff_ms(self._failures, self._router.rng)
 
-    def _node_of(self, name: Name) -> Address | None:
+    def _node_of(self, name: SubscriptionKey) -> Address | None:
         """Return the primary for a sharded channel, or None if any node can serve the subscription."""
         command, channel = name
         return self._router.slots.primary(key_slot(channel)) if command == "ssubscribe" else None
 
-    def _link_to(self, place: Address | None) -> Steps[_Link | None]:
-        link = self._links.get(place)
+    def _link_to(self, address: Address | None) -> Steps[_Link | None]:
+        link = self._links.get(address)
         if link is not None:
             return link
         yield Refresh()
-        node = place or self._router.address_for(None, Access.READ)
+        node = address or self._router.address_for(None, Access.READ)
         opened: Any = None if node is None else (yield Open(node))
         if not isinstance(opened, Channel):
-            self._router.refresh.request(silent=node)
+            self._router.refresh.request(unresponsive=node)
             return None
-        opened.keep_pushes()
-        link = self._links[place] = _Link(opened, clock.monotonic_ms())
+        opened.enable_push_queue()
+        link = self._links[address] = _Link(opened, clock.monotonic_ms())
         return link
 
     def _drop(self, link: _Link) -> None:
         """Close a failed connection and mark its subscriptions for resubscription."""
         link.connection.close()
-        self._links = {place: one for place, one in self._links.items() if one is not link}
+        self._links = {address: one for address, one in self._links.items() if one is not link}
         for subscription in self._subscriptions.values():
             if subscription.link is link:
                 subscription.link = None
-        self._router.refresh.request(silent=link.connection.address)
+        self._router.refresh.request(unresponsive=link.connection.address)
 
-    def _getting(self, timeout_ms: int, ignore: bool) -> Steps[Message | None]:
+    def _get_message_steps(self, timeout_ms: int, ignore_confirmations: bool) -> Steps[Message | None]:
         """Return the next message, or None on timeout.
 
         Args:
             timeout_ms: The maximum time to wait.
-            ignore: Skip subscribe and unsubscribe confirmations.
+            ignore_confirmations: Skip subscribe and unsubscribe confirmations.
         """
         end_ms = clock.monotonic_ms() + timeout_ms
         late_count = 0
         while True:
             while self._messages:
                 message = self._messages.popleft()
-                if not (ignore and message["type"] in _CHANGES):
+                if not (ignore_confirmations and message["type"] in _CONFIRMATION_KINDS):
                     return message
             if late_count >= LATE_RECEIVES_MAX:
                 return None
-            heard = yield from self._listen_until(end_ms)
+            received = yield from self._listen_until(end_ms)
             if clock.monotonic_ms() >= end_ms:
-                if not heard:
+                if not received:
                     return None
                 late_count += 1
 
@@ -235,45 +247,45 @@ class SubscriberSteps:
         now_ms = clock.monotonic_ms()
         if now_ms >= self._next_try_ms and any(one.link is None for one in self._subscriptions.values()):
             yield from self._subscribe_missing()
-        next_ms = yield from self._look_after(now_ms)
+        next_ms = yield from self._check_health(now_ms)
         links = list(self._links.values())
         connections = [link.connection for link in links]
         ready = yield Wait(connections, max(min(end_ms, next_ms) - clock.monotonic_ms(), 0))
         for link in links:
             if link.connection in ready:
-                self._take(link)
+                self._receive(link)
         return bool(ready)
 
-    def _look_after(self, now_ms: int) -> Steps[int]:
+    def _check_health(self, now_ms: int) -> Steps[int]:
         """PING idle connections and drop those that do not reply. Return the time of the next check."""
         limit_ms = self._router.options.timeout_ms
         for link in list(self._links.values()):
-            if now_ms - link.heard_ms < limit_ms:
+            if now_ms - link.last_received_ms < limit_ms:
                 continue
-            if link.asked_ms <= link.heard_ms:
-                link.asked_ms = now_ms
+            if link.last_ping_ms <= link.last_received_ms:
+                link.last_ping_ms = now_ms
                 if (yield Send(link.connection, pack(("PING",)))) is not None:
                     self._drop(link)
-            elif now_ms - link.asked_ms >= limit_ms:
+            elif now_ms - link.last_ping_ms >= limit_ms:
                 self._drop(link)
         is_missing = any(one.link is None for one in self._subscriptions.values())
         return min(now_ms + limit_ms, self._next_try_ms if is_missing else now_ms + limit_ms)
 
-    def _take(self, link: _Link) -> None:
+    def _receive(self, link: _Link) -> None:
         """Read and process the available data on a connection."""
-        link.heard_ms = clock.monotonic_ms()
+        link.last_received_ms = clock.monotonic_ms()
         try:
             if link.connection.has_data():
                 # A handler's exception may have left messages unparsed.
-                self._note_all(link)
+                self._handle_pushes(link)
             link.connection.receive()
-            self._note_all(link)
+            self._handle_pushes(link)
         except MovedError as exc:
             # Resubscribe this slot's channels on its new node, and keep the connection for the remaining
             # channels.
-            slot, owner = exc.slot, exc.address(link.connection.address)
-            if owner is not None:
-                self._router.slots.move(slot, owner)
+            slot, target = exc.slot, exc.address(link.connection.address)
+            if target is not None:
+                self._router.slots.move(slot, target)
             for (command, channel), subscription in self._subscriptions.items():
                 if command == "ssubscribe" and key_slot(channel) == slot:
                     subscription.link = None
@@ -285,29 +297,29 @@ class SubscriberSteps:
         except (ClusterError, NodeError):
             self._drop(link)
 
-    def _note_all(self, link: _Link) -> None:
+    def _handle_pushes(self, link: _Link) -> None:
         while (push := link.connection.next_push()) is not None:
-            self._note(link, push)
+            self._handle_push(link, push)
 
-    def _note(self, link: _Link, push: list[Any]) -> None:
+    def _handle_push(self, link: _Link, push: list[Any]) -> None:
         kind = push[0].decode() if isinstance(push[0], bytes) else str(push[0])
-        if kind in _MESSAGES:
+        if kind in _MESSAGE_KINDS:
             pattern = push[1] if kind == "pmessage" else None
-            subscription = self._subscriptions.get((_MESSAGES[kind], encode(push[1])))
+            subscription = self._subscriptions.get((_MESSAGE_KINDS[kind], encode(push[1])))
             message = {"type": kind, "pattern": pattern, "channel": push[-2], "data": push[-1]}
             if subscription is not None and subscription.handler is not None:
                 subscription.handler(message)
             elif subscription is not None:
                 self._messages.append(message)
-        elif kind in _CONFIRMED or kind in _ENDED:
-            self._note_change(kind, push)
+        elif kind in _SUBSCRIBE_KINDS or kind in _UNSUBSCRIBE_KINDS:
+            self._handle_confirmation(kind, push)
 
-    def _note_change(self, kind: str, push: list[Any]) -> None:
+    def _handle_confirmation(self, kind: str, push: list[Any]) -> None:
         message = {"type": kind, "pattern": None, "channel": push[1], "data": push[2]}
         if push[1] is None:  # the reply to an UNSUBSCRIBE without subscriptions
             return
-        subscription = self._subscriptions.get((_ENDED.get(kind, kind), encode(push[1])))
-        if kind in _ENDED and subscription is not None:
+        subscription = self._subscriptions.get((_UNSUBSCRIBE_KINDS.get(kind, kind), encode(push[1])))
+        if kind in _UNSUBSCRIBE_KINDS and subscription is not None:
             # The server ended the subscription because the slot moved.
             subscription.link = None
             self._router.refresh.request()
@@ -316,7 +328,7 @@ class SubscriberSteps:
         else:
             if subscription is not None:
                 subscription.confirmed = True
-            if not self._ignore:
+            if not self._ignore_confirmations:
                 self._messages.append(message)
 
     def _close_links(self) -> None:

@@ -17,15 +17,15 @@ from pycluster.client.protocol.resp import pack
 from pycluster.client.routing.slot_cache import SlotCache
 from pycluster.client.slots import tag_of_slot
 
-_NAMES: Final = ("WAIT", "WAITAOF")
+_WAIT_COMMANDS: Final = ("WAIT", "WAITAOF")
 
 
 def is_wait(request: Request[Any]) -> bool:
     """Return whether a request is WAIT or WAITAOF."""
-    return request.key is None and bool(request.block_ms) and command_name(request.args) in _NAMES
+    return request.key is None and bool(request.block_ms) and command_name(request.args) in _WAIT_COMMANDS
 
 
-def asking(request: Request[Any], node: Address | None, slots: SlotCache) -> Part:
+def wait_part(request: Request[Any], node: Address | None, slots: SlotCache) -> Part:
     """Build the part that sends a WAIT or WAITAOF to one node, preceded by a marker write.
 
     A replica that has acknowledged the marker also has all earlier writes, from any connection.
@@ -44,12 +44,12 @@ def asking(request: Request[Any], node: Address | None, slots: SlotCache) -> Par
         (node,) = primaries
     slot = slots.slot_of(node)
     if slot is not None:  # a node without slots gets no marker and replies that it is a replica
-        mark = pack(("SET", f"{{{tag_of_slot(slot)}}}:wait", "", "PX", 1))
-        request = attrs.evolve(request, before=(mark,))
+        marker = pack(("SET", f"{{{tag_of_slot(slot)}}}:wait", "", "PX", 1))
+        request = attrs.evolve(request, prelude=(marker,))
     return Part(request, node)
 
 
-def follow(request: Request[Any], queued: Sequence[Any]) -> Request[Any]:
+def route_wait_in_pipeline(request: Request[Any], queued: Sequence[Any]) -> Request[Any]:
     """Route a pipelined WAIT or WAITAOF to the node of the most recently queued command that has a key."""
     if is_wait(request):
         keys = (getattr(operation, "key", None) for operation in reversed(queued))

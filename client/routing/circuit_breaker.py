@@ -35,14 +35,14 @@ from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
-REST_MS_MIN: Final = 1_000
-REST_MS_MAX: Final = 10_000
-REST_PER_LOOK: Final = 10
+COOLDOWN_MS_MIN: Final = 1_000
+COOLDOWN_MS_MAX: Final = 10_000
+COOLDOWN_FACTOR: Final = 10
 """The cooldown after a failed probe, as a multiple of the probe's duration. This bounds the probing cost."""
 
 
 @attrs.frozen
-class Hurry:
+class RetryBudget:
     """A tighter timeout and retry limit, for a caller that has a fallback if the command fails.
 
     Attributes:
@@ -54,28 +54,28 @@ class Hurry:
     retries_max: int
 
 
-def limit_s(hurry: Hurry | None, options: ClientOptions) -> float | None:
+def pipeline_timeout_s(budget: RetryBudget | None, options: ClientOptions) -> float | None:
     """Return the timeout for a pipeline in seconds, or None to use the client's default."""
-    return None if hurry is None else min(hurry.limit_ms / 1_000, options.timeout_s)
+    return None if budget is None else min(budget.limit_ms / 1_000, options.timeout_s)
 
 
-USING: Final = Hurry(1_000, 16)
+NORMAL_BUDGET: Final = RetryBudget(1_000, 16)
 """The limits while the breaker is closed: long enough for a failover after a primary crashes."""
-LOOKING: Final = Hurry(500, 2)
+PROBE_BUDGET: Final = RetryBudget(500, 2)
 """The limits for probing whether an outage has ended."""
 
 
 @attrs.frozen
-class Look:
-    """Permission for one caller to probe for recovery. Report the result to :meth:`CircuitBreaker.looked`.
+class Probe:
+    """Permission for one caller to probe for recovery. Report the result to :meth:`CircuitBreaker.record_probe`.
 
     Attributes:
         node: The unavailable node, or None for the entire cluster.
-        began_ms: The time at which the probe started.
+        started_ms: The time at which the probe started.
     """
 
     node: Address | None
-    began_ms: int
+    started_ms: int
 
 
 class CircuitBreaker:
@@ -88,54 +88,56 @@ class CircuitBreaker:
 
     def __init__(self, router: Router, monotonic_ms: Callable[[], int] = clock.monotonic_ms) -> None:
         self._router, self._monotonic_ms = router, monotonic_ms
-        self._next_look_ms: dict[Address | None, int] = {}
-        self._is_partial = False  # true once a probe has shown that other nodes respond
+        self._next_probe_ms: dict[Address | None, int] = {}
+        self._is_partial_outage = False  # true once a probe has shown that other nodes respond
 
     @property
-    def hurry(self) -> Hurry:
+    def budget(self) -> RetryBudget:
         """The limits for the next command. They are tighter while the breaker is open."""
-        return LOOKING if self._next_look_ms else USING
+        return PROBE_BUDGET if self._next_probe_ms else NORMAL_BUDGET
 
     @property
     def is_open(self) -> bool:
-        """Whether any outage is known. If not, callers can skip :meth:`ask`."""
-        return bool(self._next_look_ms)
+        """Whether any outage is known. If not, callers can skip :meth:`check`."""
+        return bool(self._next_probe_ms)
 
-    def ask(self, key: str) -> bool | Look:
-        """Return whether the key's node is considered available, or a :class:`Look` if the caller should
+    def check(self, key: str) -> bool | Probe:
+        """Return whether the key's node is considered available, or a :class:`Probe` if the caller should
         probe it.
         """
-        node = None if None in self._next_look_ms else self._node_of(key)
-        next_ms = self._next_look_ms.get(node)
+        node = None if None in self._next_probe_ms else self._node_of(key)
+        next_ms = self._next_probe_ms.get(node)
         if next_ms is None:
             return True
         now_ms = self._monotonic_ms()
         if now_ms < next_ms:
             return False
-        self._next_look_ms[node] = now_ms + REST_MS_MAX  # block other probes until this one finishes
-        return Look(node, now_ms)
+        self._next_probe_ms[node] = now_ms + COOLDOWN_MS_MAX  # block other probes until this one finishes
+        return Probe(node, now_ms)
 
-    def looked(self, look: Look, *, found: bool) -> None:
+    def record_probe(self, probe: Probe, *, succeeded: bool) -> None:
         """Record the result of a probe: clear the outage if the node responded, otherwise start a
         cooldown.
         """
-        if found:
-            self._next_look_ms.pop(look.node, None)
-            self._is_partial = bool(self._next_look_ms)
+        if succeeded:
+            self._next_probe_ms.pop(probe.node, None)
+            self._is_partial_outage = bool(self._next_probe_ms)
             return
         now_ms = self._monotonic_ms()
-        rest_ms = min(max(REST_PER_LOOK * (now_ms - look.began_ms), REST_MS_MIN), REST_MS_MAX)
-        self._next_look_ms[look.node] = now_ms + rest_ms
+        cooldown_ms = min(
+            max(COOLDOWN_FACTOR * (now_ms - probe.started_ms), COOLDOWN_MS_MIN), COOLDOWN_MS_MAX
+        )
+        self._next_probe_ms[probe.node] = now_ms + cooldown_ms
 
     def trip(self, key: str) -> bool:
         """Record that a command for ``key`` hit an outage. Returns True if the outage was not yet known."""
         node = self._node_of(key)
-        is_second = bool(self._next_look_ms.keys() - {node}) and not self._is_partial
-        if self._router.refresh.is_failing or is_second:
+        is_second_outage = bool(self._next_probe_ms.keys() - {node}) and not self._is_partial_outage
+        if self._router.refresh.is_failing or is_second_outage:
             node = None  # assume a cluster-wide outage; the next probe will verify it
-        is_news = node not in self._next_look_ms
-        self._next_look_ms.setdefault(node, self._monotonic_ms() + REST_MS_MIN)
-        return is_news
+        is_new_outage = node not in self._next_probe_ms
+        self._next_probe_ms.setdefault(node, self._monotonic_ms() + COOLDOWN_MS_MIN)
+        return is_new_outage
 
     def _node_of(self, key: str) -> Address | None:
         return self._router.address_for(key_slot(key.encode("utf-8", "surrogateescape")), Access.WRITE)
@@ -157,12 +159,12 @@ def is_outage(error: Exception) -> bool:
     return isinstance(error, _OUTAGES)
 
 
-def is_crowded(error: Exception) -> bool:
+def is_pool_exhausted(error: Exception) -> bool:
     """Return whether a command timed out waiting for a pooled connection, which does not imply an outage."""
     return isinstance(error, DeadlineExceededError) and error.waited_for == FREE_CONNECTION
 
 
-def begin_without(error: ClusterError) -> None:
+def tolerate_startup_outage(error: ClusterError) -> None:
     """Log a connection error at startup if it is only an outage, and raise any other error."""
     causes = [cause for _, cause in error.causes] if isinstance(error, NoNodeReachableError) else [error]
     if not all(is_outage(cause) and not isinstance(cause, (TlsError, ProtocolError)) for cause in causes):

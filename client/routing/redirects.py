@@ -26,17 +26,17 @@ from pycluster.client.errors import (
 
 HOPS_MAX: Final = 8
 """The maximum number of consecutive redirects (MOVED and ASK) that one command follows."""
-HOPS_AT_ONCE: Final = 3
+HOPS_WITHOUT_BACKOFF: Final = 3
 """The number of redirects followed without delay. Further ones mean that nodes disagree, so they back off."""
 BACKOFF_BASE_MS: Final = 8
 BACKOFF_MAX_MS: Final = 512
-BACKOFF_LEVEL_STEPS: Final = 4
+BACKOFF_CONSTANT_STEPS: Final = 4
 """The number of initial backoff steps that stay at the base delay, because a failover takes only tens of
 milliseconds. Later steps double up to the maximum. With jitter, each delay is 50 to 100% of its step.
 """
 
 
-class Event(enum.Enum):
+class FailureKind(enum.Enum):
     """The kind of redirect or failure that ended an attempt."""
 
     MOVED = enum.auto()
@@ -47,14 +47,14 @@ class Event(enum.Enum):
     MASTERDOWN = enum.auto()
     UNCOVERED = enum.auto()
     UNREACHABLE = enum.auto()
-    LOST = enum.auto()
-    SILENT = enum.auto()
+    CONNECTION_LOST = enum.auto()
+    TIMEOUT = enum.auto()
     FINAL = enum.auto()
 
 
 @attrs.frozen
-class Rule:
-    """How to react to an :class:`Event`.
+class RetryRule:
+    """How to react to an :class:`FailureKind`.
 
     A redirect is followed to its target node. Any other retry backs off and is routed by the slot table.
 
@@ -62,53 +62,53 @@ class Rule:
         retry: Whether the command is retried.
         asking: Whether ASKING is sent before the retry.
         refresh: Whether the slot table is probably stale.
-        executed: Whether the command may already have been executed, in which case it is retried only if that
+        maybe_executed: Whether the command may already have been executed, in which case it is retried only if that
             is safe.
     """
 
     retry: bool = True
     asking: bool = False
     refresh: bool = False
-    executed: bool = False
+    maybe_executed: bool = False
 
 
 RULES: Final = {
-    Event.MOVED: Rule(refresh=True),
+    FailureKind.MOVED: RetryRule(refresh=True),
     # ASK applies to one key of a migrating slot, so the slot table stays valid for the other keys.
-    Event.ASK: Rule(asking=True),
-    Event.TRYAGAIN: Rule(),
-    Event.CLUSTERDOWN: Rule(refresh=True),
-    Event.LOADING: Rule(refresh=True),
-    Event.MASTERDOWN: Rule(refresh=True),
-    Event.UNCOVERED: Rule(refresh=True),
-    Event.UNREACHABLE: Rule(refresh=True),
-    Event.LOST: Rule(refresh=True, executed=True),
+    FailureKind.ASK: RetryRule(asking=True),
+    FailureKind.TRYAGAIN: RetryRule(),
+    FailureKind.CLUSTERDOWN: RetryRule(refresh=True),
+    FailureKind.LOADING: RetryRule(refresh=True),
+    FailureKind.MASTERDOWN: RetryRule(refresh=True),
+    FailureKind.UNCOVERED: RetryRule(refresh=True),
+    FailureKind.UNREACHABLE: RetryRule(refresh=True),
+    FailureKind.CONNECTION_LOST: RetryRule(refresh=True, maybe_executed=True),
     # This command has timed out, but a refresh may keep the next one from waiting on the same node.
-    Event.SILENT: Rule(retry=False, refresh=True),
-    Event.FINAL: Rule(retry=False),
+    FailureKind.TIMEOUT: RetryRule(retry=False, refresh=True),
+    FailureKind.FINAL: RetryRule(retry=False),
 }
 
-_EVENTS: Final[dict[type[Exception], Event]] = {
-    MovedError: Event.MOVED,
-    AskError: Event.ASK,
-    TryAgainError: Event.TRYAGAIN,
-    ClusterDownError: Event.CLUSTERDOWN,
-    LoadingError: Event.LOADING,
-    MasterDownError: Event.MASTERDOWN,
-    SlotNotCoveredError: Event.UNCOVERED,
-    ConnectionFailedError: Event.UNREACHABLE,
-    ConnectionLostError: Event.LOST,
-    DeadlineExceededError: Event.SILENT,
+_FAILURE_KINDS: Final[dict[type[Exception], FailureKind]] = {
+    MovedError: FailureKind.MOVED,
+    AskError: FailureKind.ASK,
+    TryAgainError: FailureKind.TRYAGAIN,
+    ClusterDownError: FailureKind.CLUSTERDOWN,
+    LoadingError: FailureKind.LOADING,
+    MasterDownError: FailureKind.MASTERDOWN,
+    SlotNotCoveredError: FailureKind.UNCOVERED,
+    ConnectionFailedError: FailureKind.UNREACHABLE,
+    ConnectionLostError: FailureKind.CONNECTION_LOST,
+    DeadlineExceededError: FailureKind.TIMEOUT,
 }
 
 
-_GONE: Final = (Event.UNREACHABLE, Event.LOST)
+_NODE_DOWN: Final = (FailureKind.UNREACHABLE, FailureKind.CONNECTION_LOST)
 """Failures that suggest the node has crashed. Its replica learns of a failover before the slot table does."""
 
 
-def classify(error: Exception) -> Event:
-    """Map an error to its :class:`Event`. An error that is neither a redirect nor transient is ``FINAL``."""
-    return _EVENTS.get(type(error), Event.FINAL)
+def classify(error: Exception) -> FailureKind:
+    """Map an error to its :class:`FailureKind`. An error that is neither a redirect nor transient is ``FINAL``."""
+    return _FAILURE_KINDS.get(type(error), FailureKind.FINAL)
 
 
 @attrs.frozen
@@ -120,14 +120,14 @@ class Retry:
         asking: Whether ASKING is sent before it.
         delay_ms: The delay before the retry.
         refresh: Whether to refresh the slot table as soon as the refresh policy allows.
-        successor: Whether to try a replica, which may have been promoted. Only set if ``address`` is None.
+        try_replica: Whether to try a replica, which may have been promoted. Only set if ``address`` is None.
     """
 
     address: Address | None
     asking: bool
     delay_ms: int
     refresh: bool
-    successor: bool = False
+    try_replica: bool = False
 
 
 @attrs.frozen
@@ -142,49 +142,51 @@ class GiveUp:
 
 def backoff_ms(step: int, rng: random.Random) -> int:
     """Return the backoff delay before retry number ``step`` (starting at 0), with up to 50% jitter."""
-    full_ms = min(BACKOFF_BASE_MS << min(max(step + 1 - BACKOFF_LEVEL_STEPS, 0), 16), BACKOFF_MAX_MS)
+    full_ms = min(BACKOFF_BASE_MS << min(max(step + 1 - BACKOFF_CONSTANT_STEPS, 0), 16), BACKOFF_MAX_MS)
     return full_ms - rng.randrange(full_ms // 2 + 1)
 
 
 @attrs.define
-class Attempt:
+class RetryState:
     """The retry state of one command across redirects and failures.
 
     Attributes:
-        repeatable: Whether the command may be retried even if it may already have been executed.
+        retryable: Whether the command may be retried even if it may already have been executed.
         deadline_ms: The time after which no attempt starts.
         retries_max: The maximum number of retries after failures. Redirects do not count.
     """
 
-    repeatable: bool
+    retryable: bool
     deadline_ms: int
     retries_max: int
     _hops: list[str] = attrs.field(factory=list, init=False)
     _failures: int = attrs.field(default=0, init=False)
-    _lost: ConnectionLostError | None = attrs.field(default=None, init=False)
+    _connection_lost: ConnectionLostError | None = attrs.field(default=None, init=False)
 
-    def next(
-        self, error: Exception, *, asked: Address | None, now_ms: int, rng: random.Random
+    def decide(
+        self, error: Exception, *, source: Address | None, now_ms: int, rng: random.Random
     ) -> Retry | GiveUp:
-        """Decide whether to retry after an error reply from ``asked`` or a failure to reach it."""
+        """Decide whether to retry after an error reply from ``source`` or a failure to reach it."""
         rule = RULES[classify(error)]
         if isinstance(error, ConnectionLostError):
-            self._lost = error
-        elif self._lost is not None and error.__cause__ is None:  # an earlier attempt may have been executed
-            error.__cause__ = self._lost
-        if not rule.retry or (rule.executed and not self.repeatable):
+            self._connection_lost = error
+        elif (
+            self._connection_lost is not None and error.__cause__ is None
+        ):  # an earlier attempt may have been executed
+            error.__cause__ = self._connection_lost
+        if not rule.retry or (rule.maybe_executed and not self.retryable):
             return GiveUp(error, rule.refresh)
         address = None
-        if isinstance(error, RedirectError) and asked is not None:
+        if isinstance(error, RedirectError) and source is not None:
             try:
-                address = error.address(asked)
+                address = error.address(source)
             except ValueError:
                 return GiveUp(error, rule.refresh)
         if address is not None and isinstance(error, RedirectError):
             self._hops.append(str(address))
             if len(self._hops) > HOPS_MAX:
                 return GiveUp(TooManyRedirectsError(error.slot, tuple(self._hops)), refresh=True)
-            extra_hops = len(self._hops) - HOPS_AT_ONCE
+            extra_hops = len(self._hops) - HOPS_WITHOUT_BACKOFF
             delay_ms = backoff_ms(extra_hops, rng) if extra_hops > 0 else 0
         else:
             # Only consecutive redirects count towards the limit.
@@ -197,8 +199,8 @@ class Attempt:
         if now_ms + delay_ms >= self.deadline_ms:
             _add_note(error, "gave up because the command would exceed its timeout")
             return GiveUp(error, rule.refresh)
-        successor = address is None and classify(error) in _GONE
-        return Retry(address, rule.asking and address is not None, delay_ms, rule.refresh, successor)
+        try_replica = address is None and classify(error) in _NODE_DOWN
+        return Retry(address, rule.asking and address is not None, delay_ms, rule.refresh, try_replica)
 
 
 def _add_note(error: Exception, note: str) -> None:

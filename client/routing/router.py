@@ -27,7 +27,7 @@ from pycluster.client.protocol.command_table import BUILT_IN, Access, CommandTab
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument, encode, encode_all, pack
 from pycluster.client.routing.slot_cache import (
-    REFRESH_DOUBTED_MAX,
+    REFRESH_EXTRA_QUERIES_MAX,
     RefreshPolicy,
     SlotCache,
     SlotRange,
@@ -58,10 +58,10 @@ class Router:
     refresh: RefreshPolicy = attrs.field(factory=RefreshPolicy, init=False)
     scripts: dict[str, Argument] = attrs.field(factory=dict, init=False)
     # Precomputed, because every command needs it.
-    _replicas_read: bool = attrs.field(init=False)
+    _reads_from_replicas: bool = attrs.field(init=False)
 
-    @_replicas_read.default
-    def _whether_replicas_read(self) -> bool:
+    @_reads_from_replicas.default
+    def _default_reads_from_replicas(self) -> bool:
         return self.options.read_from is not ReadFrom.PRIMARY
 
     def slot_of(self, request: Request[Any]) -> int | None:
@@ -78,7 +78,7 @@ class Router:
         :meth:`address_for`.
         """
         key = request.key
-        if type(key) is not str or "{" in key or self._replicas_read:
+        if type(key) is not str or "{" in key or self._reads_from_replicas:
             return self.address_for(self.slot_of(request), request.access)
         return self.slots.primary(crc_hqx(key.encode("utf-8", "surrogateescape"), 0) & (SLOT_COUNT - 1))
 
@@ -103,13 +103,13 @@ class Router:
         if slot is None:
             primaries = self.slots.primaries()
             return self.rng.choice(primaries) if primaries else None
-        if self._replicas_read and access is Access.READ and not primary_only:
-            return self.slots.reader(slot, self.options.read_from, self.rng)
+        if self._reads_from_replicas and access is Access.READ and not primary_only:
+            return self.slots.read_node(slot, self.options.read_from, self.rng)
         return self.slots.primary(slot)
 
     def addresses_for(self, slots: Sequence[int | None], accesses: Sequence[Access]) -> list[Address | None]:
         """Return the node for each command, like :meth:`address_for`."""
-        if self._replicas_read or None in slots:
+        if self._reads_from_replicas or None in slots:
             return [self.address_for(slot, access) for slot, access in zip(slots, accesses, strict=True)]
         return self.slots.primaries_for(slots)  # type: ignore[arg-type]  # no slot is None here
 
@@ -130,7 +130,7 @@ class Router:
     def request_for(
         self, args: tuple[Argument, ...], *, access: Access | None = None, binary: bool = False
     ) -> Request[Any] | None:
-        """Build the request for a command, or return None if the caller must use :meth:`asking_for` instead.
+        """Build the request for a command, or return None if the caller must use :meth:`discover_request` instead.
 
         Raises:
             UnsupportedCommandError: The command would change the state of a pooled connection.
@@ -139,7 +139,7 @@ class Router:
         if not args:
             raise UsageError("a command name is required")
         spec = self.commands.find(args)
-        if spec is None or spec.ask_server:
+        if spec is None or spec.needs_getkeys:
             return None
         if spec.stateful:
             raise UnsupportedCommandError(command_name(args))
@@ -149,7 +149,7 @@ class Router:
             request.block_ms = block_ms(str(name), args)
         return request
 
-    def asking_for(
+    def discover_request(
         self, args: tuple[Argument, ...], *, access: Access | None = None, binary: bool = False
     ) -> Generator[Request[Any], Any, Request[Any]]:
         """Build the request for a command whose key position must be queried from a server.
@@ -160,10 +160,10 @@ class Router:
         spec = self.commands.find(args)
         if spec is None:
             name = command_name(args)
-            spec = self.commands.learn(name, (yield _question("COMMAND", "INFO", name)))
+            spec = self.commands.learn(name, (yield _metadata_request("COMMAND", "INFO", name)))
         key = spec.first_key(args)
-        if spec.ask_server:
-            keys = yield _question("COMMAND", "GETKEYS", *args)
+        if spec.needs_getkeys:
+            keys = yield _metadata_request("COMMAND", "GETKEYS", *args)
             # An error means that the command has no keys, or has invalid arguments, which the server will
             # report again when it executes the command.
             key = keys[0] if isinstance(keys, list) and keys else None
@@ -173,7 +173,7 @@ class Router:
         """Return the addresses of all nodes in the slot table and of the seeds."""
         return frozenset((*self.slots.primaries(), *self.slots.replicas(), *self.seeds))
 
-    def refreshing(self) -> Generator[Address, Any, None]:
+    def refresh_steps(self) -> Generator[Address, Any, None]:
         """Refresh the slot table.
 
         This generator yields each node to send :data:`CLUSTER_SLOTS` to, and receives its reply (with strings
@@ -182,52 +182,52 @@ class Router:
         """
         causes: list[tuple[Address, Exception]] = []
         known = (*self.slots.primaries(), *self.slots.replicas())
-        left = deque(self.refresh.candidates(known, self.seeds, self.rng))
-        asked = set(left)
+        remaining = deque(self.refresh.candidates(known, self.seeds, self.rng))
+        seen = set(remaining)
         best: tuple[SlotRange, ...] | None = None
-        doubted = 0
-        while left and doubted <= REFRESH_DOUBTED_MAX:
-            address = left.popleft()
-            answer = yield address
-            if isinstance(answer, ResponseError) and _is_without_cluster(answer):
-                self.slots.replace_with_single(address)
+        extra_queries = 0
+        while remaining and extra_queries <= REFRESH_EXTRA_QUERIES_MAX:
+            address = remaining.popleft()
+            reply = yield address
+            if isinstance(reply, ResponseError) and _is_standalone_error(reply):
+                self.slots.replace_with_standalone(address)
                 return
             try:
-                table = _read_slots(answer, address)
+                table = _parse_slots_reply(reply, address)
             except ClusterError as exc:
                 causes.append((address, exc))
-                doubted += best is not None
+                extra_queries += best is not None
                 continue
             # A node that is joining, leaving or partitioned may know only some slots, or none.
             if best is None or served_slots(table) > served_slots(best):
                 best = table
             if served_slots(best) >= SLOT_COUNT:
                 break
-            doubted += 1
-            for one in table:
-                if one.shard is not None and one.shard.primary not in asked:
-                    asked.add(one.shard.primary)
-                    left.append(one.shard.primary)
+            extra_queries += 1
+            for slot_range in table:
+                if slot_range.shard is not None and slot_range.shard.primary not in seen:
+                    seen.add(slot_range.shard.primary)
+                    remaining.append(slot_range.shard.primary)
         if best is None:
             raise NoNodeReachableError(causes)
         if best or not self.slots.loaded:
             self.slots.replace(best)
 
 
-def _read_slots(answer: Any, asked: Address) -> tuple[SlotRange, ...]:
-    if isinstance(answer, Exception):
-        raise answer
+def _parse_slots_reply(reply: Any, source: Address) -> tuple[SlotRange, ...]:
+    if isinstance(reply, Exception):
+        raise reply
     try:
-        return parse_cluster_slots(answer, asked=asked)
+        return parse_cluster_slots(reply, source=source)
     except ValueError as exc:
         raise UnexpectedReplyError("CLUSTER SLOTS", str(exc)) from exc
 
 
-def _question(*args: Argument) -> Request[Any]:
+def _metadata_request(*args: Argument) -> Request[Any]:
     return Request(args, None, Access.READ, binary=True)
 
 
-def _is_without_cluster(error: ResponseError) -> bool:
+def _is_standalone_error(error: ResponseError) -> bool:
     """Return whether this error reply to CLUSTER SLOTS means that the server is standalone."""
     message = error.message.lower()
     return "cluster support disabled" in message or "unknown command" in message

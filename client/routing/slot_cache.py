@@ -34,13 +34,13 @@ class SlotRange:
     shard: Shard | None
 
 
-def parse_cluster_slots(reply: Any, *, asked: Address) -> tuple[SlotRange, ...]:
+def parse_cluster_slots(reply: Any, *, source: Address) -> tuple[SlotRange, ...]:
     """Parse a ``CLUSTER SLOTS`` reply whose strings are bytes.
 
     Args:
         reply: One list per range, holding its start, end, primary and replicas. Each node is a list that
             starts with its host and port.
-        asked: The node that replied. Its host replaces any null or empty host in the reply. The host ``?``
+        source: The node that replied. Its host replaces any null or empty host in the reply. The host ``?``
             marks a node whose address is unknown.
 
     Raises:
@@ -51,15 +51,15 @@ def parse_cluster_slots(reply: Any, *, asked: Address) -> tuple[SlotRange, ...]:
 
     def address(node: Any) -> Address | None:
         host, port = (node[0] or b"").decode(), int(node[1])
-        return None if host == UNKNOWN_HOST else Address(host or asked.host, port)
+        return None if host == UNKNOWN_HOST else Address(host or source.host, port)
 
     try:
         shards: dict[Shard, Shard] = {}  # share one object among all ranges of a shard
         ranges = []
         for start, end, primary, *replicas in reply:
-            known = tuple(node for node in map(address, replicas) if node is not None)
-            first = address(primary)
-            shard = None if first is None else Shard(first, known)
+            replica_addresses = tuple(node for node in map(address, replicas) if node is not None)
+            primary_address = address(primary)
+            shard = None if primary_address is None else Shard(primary_address, replica_addresses)
             ranges.append(SlotRange(int(start), int(end), shard and shards.setdefault(shard, shard)))
     except (TypeError, ValueError, IndexError, AttributeError, UnicodeDecodeError) as exc:
         raise ValueError(f"malformed CLUSTER SLOTS reply: {exc}") from exc
@@ -69,9 +69,9 @@ def parse_cluster_slots(reply: Any, *, asked: Address) -> tuple[SlotRange, ...]:
 def served_slots(ranges: Iterable[SlotRange]) -> int:
     """Return the number of slots that have a known node in ``ranges``."""
     served = bytearray(SLOT_COUNT)
-    for one in ranges:
-        if one.shard is not None:
-            served[one.start : one.end + 1] = b"\1" * (one.end + 1 - one.start)
+    for slot_range in ranges:
+        if slot_range.shard is not None:
+            served[slot_range.start : slot_range.end + 1] = b"\1" * (slot_range.end + 1 - slot_range.start)
     return served.count(1)
 
 
@@ -93,17 +93,19 @@ class SlotCache:
         """Replace the table. Ranges whose node has an unknown address keep their previous entries."""
         shards: list[Shard | None] = [None] * SLOT_COUNT
         by_primary: dict[Address, Shard] = {}
-        for one in ranges:
-            if one.shard is None:
-                kept = self._shards[one.start : one.end + 1]
-                shards[one.start : one.end + 1] = kept
-                by_primary |= {shard.primary: shard for shard in kept if shard is not None}
+        for slot_range in ranges:
+            if slot_range.shard is None:
+                previous = self._shards[slot_range.start : slot_range.end + 1]
+                shards[slot_range.start : slot_range.end + 1] = previous
+                by_primary |= {shard.primary: shard for shard in previous if shard is not None}
             else:
-                shards[one.start : one.end + 1] = [one.shard] * (one.end + 1 - one.start)
-                by_primary[one.shard.primary] = one.shard
+                shards[slot_range.start : slot_range.end + 1] = [slot_range.shard] * (
+                    slot_range.end + 1 - slot_range.start
+                )
+                by_primary[slot_range.shard.primary] = slot_range.shard
         self._shards, self._by_primary, self.sharded, self.loaded = shards, by_primary, True, True
 
-    def replace_with_single(self, address: Address) -> None:
+    def replace_with_standalone(self, address: Address) -> None:
         """Assign all slots to one standalone server."""
         shard = Shard(address)
         self._shards, self._by_primary, self.sharded = [shard] * SLOT_COUNT, {address: shard}, False
@@ -139,17 +141,17 @@ class SlotCache:
         shards = self._shards
         return [None if (shard := shards[slot]) is None else shard.primary for slot in slots]
 
-    def successor(self, slot: int, gone: Address, rng: random.Random) -> Address | None:
-        """Pick a random replica that may have been promoted to replace the failed primary ``gone``.
+    def failover_candidate(self, slot: int, failed_primary: Address, rng: random.Random) -> Address | None:
+        """Pick a random replica that may have been promoted to replace the failed primary ``failed_primary``.
 
-        Returns None if ``gone`` is not the slot's primary or has no replicas.
+        Returns None if ``failed_primary`` is not the slot's primary or has no replicas.
         """
         shard = self._shards[slot]
-        if shard is None or shard.primary != gone or not shard.replicas:
+        if shard is None or shard.primary != failed_primary or not shard.replicas:
             return None
         return rng.choice(shard.replicas)
 
-    def reader(self, slot: int, read_from: ReadFrom, rng: random.Random) -> Address | None:
+    def read_node(self, slot: int, read_from: ReadFrom, rng: random.Random) -> Address | None:
         """Pick a node to read a slot from, or return None if no known node serves it."""
         shard = self._shards[slot]
         if shard is None:
@@ -177,7 +179,7 @@ REFRESH_KNOWN_MAX = 4
 """The maximum number of known nodes that one refresh queries before it tries the seeds."""
 REFRESH_SEEDS_MAX = 16
 """The maximum number of seeds that one refresh queries."""
-REFRESH_DOUBTED_MAX = 3
+REFRESH_EXTRA_QUERIES_MAX = 3
 """The maximum number of additional nodes that one refresh queries after receiving an incomplete table."""
 
 
@@ -189,39 +191,39 @@ class RefreshPolicy:
     refresh runs per interval.
 
     Attributes:
-        silent: The nodes on which a command has timed out since the last refresh. Other nodes may know of a
+        unresponsive: The nodes on which a command has timed out since the last refresh. Other nodes may know of a
             failover, so the table is refreshed before the next command is sent to one of these.
         is_failing: Whether the last refresh failed to get a table from any node.
     """
 
-    silent: frozenset[Address] = attrs.field(default=frozenset(), init=False)
+    unresponsive: frozenset[Address] = attrs.field(default=frozenset(), init=False)
     is_failing: bool = attrs.field(default=False, init=False)
-    _wanted: bool = attrs.field(default=False, init=False)
+    _requested: bool = attrs.field(default=False, init=False)
     _preferred: Address | None = attrs.field(default=None, init=False)
     _interval_ms: int = attrs.field(default=REFRESH_INTERVAL_MS, init=False)
     _next_ms: int | None = attrs.field(default=None, init=False)
 
-    def request(self, preferred: Address | None = None, *, silent: Address | None = None) -> None:
+    def request(self, preferred: Address | None = None, *, unresponsive: Address | None = None) -> None:
         """Request a refresh.
 
-        ``preferred`` is a node that probably has a newer table, and ``silent`` is a node that timed out.
+        ``preferred`` is a node that probably has a newer table, and ``unresponsive`` is a node that timed out.
         """
-        self._wanted = True
-        if silent is not None:
-            self.silent |= {silent}
+        self._requested = True
+        if unresponsive is not None:
+            self.unresponsive |= {unresponsive}
         self._preferred = preferred or self._preferred
 
     def due(self, now_ms: int) -> bool:
         """Return whether a refresh was requested and the interval since the last one has elapsed."""
-        return self._wanted and (self._next_ms is None or now_ms >= self._next_ms)
+        return self._requested and (self._next_ms is None or now_ms >= self._next_ms)
 
     def finish(self, *, succeeded: bool, now_ms: int) -> None:
         """Record the outcome of a refresh. After a failure, the request stays pending and the interval
         doubles.
         """
-        self._wanted = self.is_failing = not succeeded
+        self._requested = self.is_failing = not succeeded
         if succeeded:
-            self.silent = frozenset()
+            self.unresponsive = frozenset()
         doubled_ms = min(2 * self._interval_ms, REFRESH_INTERVAL_FAILING_MS_MAX)
         self._interval_ms = REFRESH_INTERVAL_MS if succeeded else doubled_ms
         self._next_ms = now_ms + self._interval_ms
@@ -236,8 +238,8 @@ class RefreshPolicy:
         """
         shuffled = sorted(set(known))
         rng.shuffle(shuffled)
-        shuffled.sort(key=self.silent.__contains__)
+        shuffled.sort(key=self.unresponsive.__contains__)
         first = [] if self._preferred is None else [self._preferred]
         self._preferred = None
         order = dict.fromkeys([*first, *shuffled[:REFRESH_KNOWN_MAX], *list(seeds)[:REFRESH_SEEDS_MAX]])
-        return sorted(order, key=self.silent.__contains__)
+        return sorted(order, key=self.unresponsive.__contains__)

@@ -12,11 +12,11 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache.naming import PLAIN, FunctionName, KnownNames, argument_text
+from pycluster.client.patterns.cache.naming import PLAIN, FunctionName, FunctionRegistry, argument_repr
 
 log = logging.getLogger(__name__)
 
-TEXT_MAX: Final = 200
+ARGS_LENGTH_MAX: Final = 200
 """Longer argument strings are hashed, because keys use memory too."""
 
 
@@ -29,7 +29,7 @@ class CallKeys:
             are derived from the function's name and all its arguments.
         tags: Tag templates in the same format.
         prefix: Prepended to every key.
-        known: The registry of the cache's functions, used to detect key collisions.
+        registry: The registry of the cache's functions, used to detect key collisions.
 
     Raises:
         UsageError: a template refers to an unknown parameter, or a template is required because the function
@@ -42,7 +42,7 @@ class CallKeys:
         template: str | None,
         tags: Sequence[str],
         prefix: str = "",
-        known: KnownNames | None = None,
+        registry: FunctionRegistry | None = None,
     ) -> None:
         if isinstance(tags, str):
             raise UsageError(f"tags must be a list of templates, not a string; use [{tags!r}]")
@@ -50,23 +50,23 @@ class CallKeys:
             self._signature = inspect.signature(function)
         except ValueError as exc:  # some functions implemented in C have no signature
             raise UsageError(f"cannot inspect the signature of {function!r}: {exc}") from exc
-        named = FunctionName.of(function)
-        self._function = name = named.text
+        function_name = FunctionName.of(function)
+        self._function = name = function_name.text
         parameters = self._signature.parameters
         for text in (*(() if template is None else (template,)), *tags):
-            _check(text, parameters, name)
+            _check_template(text, parameters, name)
         if template is None and next(iter(parameters), None) in ("self", "cls"):
             short = name.rpartition(".")[2]
             raise UsageError(
                 f'{name} is a method and needs an explicit key, such as key="{short}:{{self.id}}"'
             )
         if template is None:
-            _check_nameable(named, parameters)
-        if known is not None:
+            _check_auto_key(function_name, parameters)
+        if registry is not None:
             if template is None:
-                known.add(named)
+                registry.add(function_name)
             else:
-                known.add_template(template, name)
+                registry.add_template(template, name)
         self._template, self._tags = template, tuple(tags)
         # Most calls pass all arguments positionally and can skip `Signature.bind`.
         simple = all(one.kind is one.POSITIONAL_OR_KEYWORD for one in parameters.values())
@@ -79,13 +79,13 @@ class CallKeys:
         signature.
         """
         if self._template is not None:
-            return self._prefix + self._template.format_map(self._bound(args, kwargs))
+            return self._prefix + self._template.format_map(self._bind(args, kwargs))
         if len(args) == 1 and type(args[0]) is int and not kwargs and self._count == 1:
             return f"{self._name}:{args[0]}"  # fast path for the most common call
         if kwargs or self._names is None or len(args) != len(self._names):
-            args = tuple(self._bound(args, kwargs).values())
+            args = tuple(self._bind(args, kwargs).values())
         text = ",".join([repr(one) if type(one) in PLAIN else self._text(one) for one in args])
-        if len(text) > TEXT_MAX:
+        if len(text) > ARGS_LENGTH_MAX:
             text = hashlib.blake2b(text.encode("utf-8", "surrogateescape"), digest_size=20).hexdigest()
         return f"{self._name}:{text}"
 
@@ -93,10 +93,10 @@ class CallKeys:
         """Return the tags for a call."""
         if not self._tags:
             return ()
-        bound = self._bound(args, kwargs)
+        bound = self._bind(args, kwargs)
         return tuple(tag.format_map(bound) for tag in self._tags)
 
-    def _bound(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Mapping[str, Any]:
+    def _bind(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Mapping[str, Any]:
         if self._names is not None and not kwargs and len(args) == len(self._names):
             return dict(zip(self._names, args, strict=True))
         bound = self._signature.bind(*args, **kwargs)
@@ -106,7 +106,7 @@ class CallKeys:
     def _text(self, value: Any) -> str:
         """Return a stable string representation of an argument. Raises UsageError if there is none."""
         try:
-            text = argument_text(value)
+            text = argument_repr(value)
         except RecursionError:  # self-referential value
             text = None
         if text is None:
@@ -117,34 +117,34 @@ class CallKeys:
         return text
 
 
-def _check_nameable(named: FunctionName, parameters: Mapping[str, inspect.Parameter]) -> None:
+def _check_auto_key(function_name: FunctionName, parameters: Mapping[str, inspect.Parameter]) -> None:
     """Raise UsageError if a function's results depend on an object that may differ between processes."""
-    if "self" in named.unnamed:
+    if "self" in function_name.unrepresentable:
         raise UsageError(
-            f'{named.text} is bound to an object and needs an explicit key, such as key="user:{{user_id}}"'
+            f'{function_name.text} is bound to an object and needs an explicit key, such as key="user:{{user_id}}"'
         )
     defaults = [
         name
         for name, one in parameters.items()
-        if one.default is not one.empty and argument_text(one.default) is None
+        if one.default is not one.empty and argument_repr(one.default) is None
     ]
-    if named.around:
+    if function_name.captured:
         # Only warn: this is usually a connection whose identity is irrelevant, and existing programs must
         # keep working.
         log.warning(
             "%s depends on %s, which is not part of its cache key: processes with a different "
             "value will share its results unless you pass an explicit key",
-            named.text,
-            " and ".join(named.around),
+            function_name.text,
+            " and ".join(function_name.captured),
         )
-    if odd := [*named.unnamed, *defaults]:
+    if unrepresentable := [*function_name.unrepresentable, *defaults]:
         raise UsageError(
-            f"{named.text} depends on {' and '.join(odd)}, which may differ between processes; "
+            f"{function_name.text} depends on {' and '.join(unrepresentable)}, which may differ between processes; "
             'pass an explicit key, such as key="user:{user_id}"'
         )
 
 
-def _check(template: str, parameters: Mapping[str, inspect.Parameter], function: str) -> None:
+def _check_template(template: str, parameters: Mapping[str, inspect.Parameter], function: str) -> None:
     for field in _fields(template):
         name = field.partition(".")[0].partition("[")[0]
         if name not in parameters:
@@ -154,7 +154,7 @@ def _check(template: str, parameters: Mapping[str, inspect.Parameter], function:
 
 
 @functools.lru_cache(maxsize=256)
-def check_identified(template: str) -> None:
+def check_id_placeholder(template: str) -> None:
     """Raise UsageError unless a multi-key template identifies each value with a ``{}`` placeholder."""
     fields = _fields(template)
     names = [re.split(r"[.\[]", field, maxsplit=1)[0] for field in fields]

@@ -9,7 +9,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, 
 import anyio
 
 from pycluster.client.async_cluster import AsyncCluster
-from pycluster.client.patterns.cache.arguments import check_identified
+from pycluster.client.patterns.cache.arguments import check_id_placeholder
 from pycluster.client.patterns.cache.cached_function import (
     CachedFunction,
     Decorated,
@@ -17,22 +17,22 @@ from pycluster.client.patterns.cache.cached_function import (
     mark_as_async,
     wrap,
 )
-from pycluster.client.patterns.cache.loading_many import LoadingMany
-from pycluster.client.patterns.cache.lookup import Wanted
-from pycluster.client.patterns.cache.naming import KnownNames
+from pycluster.client.patterns.cache.loading_many import BatchLoad
+from pycluster.client.patterns.cache.lookup import CacheRequest
+from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
-from pycluster.client.patterns.cache.read_through import ReadThrough, patience
+from pycluster.client.patterns.cache.read_through import ReadThrough, wait_limits
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.near.async_near_cache import AsyncNearCache
 from pycluster.client.patterns.near.store import MISSING
-from pycluster.client.patterns.steps.async_shell import AsyncShell
+from pycluster.client.patterns.steps.async_shell import AsyncDriver
 from pycluster.client.patterns.steps.durations import Duration
-from pycluster.client.patterns.steps.outages import Outage
+from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.steps import Steps
-from pycluster.client.patterns.values.serializers import JSON, NATIVE, Codec, Serializer, serializer_of
+from pycluster.client.patterns.values.serializers import JSON, NATIVE, Codec, Serializer, resolve_serializer
 from pycluster.client.patterns.values.shapes import shape_of_loaded
-from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT, Values
+from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT, ValueCodec
 
 P = ParamSpec("P")
 Q = ParamSpec("Q")
@@ -52,13 +52,13 @@ class AsyncCached(Decorated, Generic[P, R]):
 
     async def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Return the cached result, or call the function on a miss."""
-        given = self._bound + args if self._bound else args
-        key, lookup = self._key(given, kwargs), self._lookup
-        if lookup is not None and self._cache.enabled and (copy := lookup(key)) is not MISSING:
+        call_args = self._bound + args if self._bound else args
+        key, lookup = self._key(call_args, kwargs), self._lookup
+        if lookup is not None and self._cache.enabled and (local_value := lookup(key)) is not MISSING:
             self._cache.counts.hits += 1
-            return copy  # type: ignore[no-any-return]
-        loader = functools.partial(self._cached.function, *given, **kwargs)
-        result: R = await self._cache.fetch(self._cached.wanted(key, given, kwargs), loader)
+            return local_value  # type: ignore[no-any-return]
+        loader = functools.partial(self._cached.function, *call_args, **kwargs)
+        result: R = await self._cache.fetch(self._cached.request_for(key, call_args, kwargs), loader)
         return result
 
     async def refresh(self, *args: P.args, **kwargs: P.kwargs) -> R:
@@ -116,15 +116,15 @@ class AsyncCache:
         enabled: bool = True,
     ) -> None:
         self.prefix, self.near, self.enabled = prefix, near, enabled
-        serializer = serializer_of(serializer)
-        self._known, self._serializer = KnownNames(), serializer
+        serializer = resolve_serializer(serializer)
+        self._registry, self._serializer = FunctionRegistry(), serializer
         self._native = NATIVE.get(serializer.code)
-        values = Values(Codec(serializer), compress_above)
-        self._shell = AsyncShell(cluster)
-        self._reading = ReadThrough(values, cluster.breaker, anyio.Event, **patience(cluster.options))
-        self.store = Store(prefix, values, self._reading.flights)
-        self._outage = Outage.of(cluster, "allow")
-        self.counts = self._reading.counts
+        values = ValueCodec(Codec(serializer), compress_above)
+        self._driver = AsyncDriver(cluster)
+        self._read_through = ReadThrough(values, cluster.breaker, anyio.Event, **wait_limits(cluster.options))
+        self.store = Store(prefix, values, self._read_through.flights)
+        self._outage = OutagePolicy.of(cluster, "allow")
+        self.counts = self._read_through.counts
 
     def cached(
         self,
@@ -146,12 +146,15 @@ class AsyncCache:
         Raises:
             UsageError: the settings are invalid.
         """
-        kept = Policy.of(ttl, **policy)
+        cache_policy = Policy.of(ttl, **policy)
 
         def decorate(function: Callable[P, Awaitable[R]]) -> AsyncCached[P, R]:
             check_async(function)
             return AsyncCached(
-                self, CachedFunction(function, key, tags, self.prefix, kept, self._known, self._serializer)
+                self,
+                CachedFunction(
+                    function, key, tags, self.prefix, cache_policy, self._registry, self._serializer
+                ),
             )
 
         return decorate
@@ -172,9 +175,11 @@ class AsyncCache:
             SerializationError: the loaded value cannot be serialized.
             Exception: any exception that the loader raises.
         """
-        shaping = functools.partial(shape_of_loaded, loader, self._native)
-        wanted = Wanted(self.prefix + key, Tags.of(self.prefix, tags), Policy.of(ttl, **policy), shaping)
-        result: R = await self.fetch(wanted, loader)
+        get_shape = functools.partial(shape_of_loaded, loader, self._native)
+        request = CacheRequest(
+            self.prefix + key, Tags.of(self.prefix, tags), Policy.of(ttl, **policy), get_shape
+        )
+        result: R = await self.fetch(request, loader)
         return result
 
     async def get_or_load_many(
@@ -203,45 +208,49 @@ class AsyncCache:
         Raises:
             UsageError: ``key`` has no placeholder for the identifier.
         """
-        check_identified(key)
+        check_id_placeholder(key)
         names = list(dict.fromkeys(keys))
         if not self.enabled:
             return dict(await loader(names))
-        shaping = functools.partial(shape_of_loaded, loader, self._native, many=True)
-        common = Tags.of(self.prefix, tags), Policy.of(ttl, **policy), shaping
-        wanted = {name: Wanted(self.prefix + key.format(name), *common) for name in names}
-        many = LoadingMany(self._reading, wanted)
-        found: dict[K, R] = await self._shell.run(
-            many.fetch(), lambda: loader(many.missing), self._shell.client.breaker.hurry
+        get_shape = functools.partial(shape_of_loaded, loader, self._native, many=True)
+        common = Tags.of(self.prefix, tags), Policy.of(ttl, **policy), get_shape
+        request = {name: CacheRequest(self.prefix + key.format(name), *common) for name in names}
+        many = BatchLoad(self._read_through, request)
+        found: dict[K, R] = await self._driver.run(
+            many.fetch(), lambda: loader(many.missing), self._driver.client.breaker.budget
         )
         return found
 
-    async def fetch(self, wanted: Wanted, loader: Callable[[], Awaitable[Any]]) -> Any:
+    async def fetch(self, wanted: CacheRequest, loader: Callable[[], Awaitable[Any]]) -> Any:
         """Read through the cache, given a full key. Implements :meth:`cached` and :meth:`get_or_load`."""
         if not self.enabled:
             return await loader()
         near = self.near
         if near is None:
-            return await self._shell.run(
-                self._reading.fetch(wanted), loader, self._shell.client.breaker.hurry
+            return await self._driver.run(
+                self._read_through.fetch(wanted), loader, self._driver.client.breaker.budget
             )
-        if (copy := near.lookup(wanted.key)) is not MISSING:
+        if (local_value := near.lookup(wanted.key)) is not MISSING:
             self.counts.hits += 1
-            return copy
-        value = await self._shell.run(self._reading.fetch(wanted), loader, self._shell.client.breaker.hurry)
-        if near.is_hot(wanted.key) and not self._shell.client.breaker.is_open:
-            await near.remember([wanted.key, *wanted.tags.keys], self._reading.copying(wanted))
+            return local_value
+        value = await self._driver.run(
+            self._read_through.fetch(wanted), loader, self._driver.client.breaker.budget
+        )
+        if near.is_hot(wanted.key) and not self._driver.client.breaker.is_open:
+            await near.remember(
+                [wanted.key, *wanted.tags.keys], self._read_through.near_cache_decoder(wanted)
+            )
         return value
 
     async def run(self, steps: Steps[R], loader: Callable[[], Awaitable[Any]] | None = None) -> R:
         """Run the steps of a pattern that is built on this cache."""
-        return await self._shell.run(steps, loader)
+        return await self._driver.run(steps, loader)
 
     async def forget(self, full_key: str) -> None:
         """Delete one key, given with its prefix."""
         if not self.enabled:
             return
-        await self._shell.run(self.store.unlink([full_key]))
+        await self._driver.run(self.store.unlink([full_key]))
         if self.near is not None:
             self.near.drop([full_key])
 
@@ -257,21 +266,23 @@ class AsyncCache:
         """
         if not self.enabled:
             return default
-        getting = self.store.get(key, default)
-        return await self._shell.run(self._outage.survive(self.prefix + key, getting, lambda _: default))
+        steps = self.store.get(key, default)
+        return await self._driver.run(
+            self._outage.run_with_fallback(self.prefix + key, steps, lambda _: default)
+        )
 
     async def set(self, key: str, value: Any, ttl: Duration, *, tags: Iterable[str] = ()) -> None:
         """Store ``value`` under ``key``. Raises SerializationError if it cannot be serialized."""
         if not self.enabled:
             return
-        await self._shell.run(self.store.set(key, value, ttl, tags))
+        await self._driver.run(self.store.set(key, value, ttl, tags))
         self.drop_copies([key])
 
     async def delete(self, *keys: str) -> int:
         """Delete keys and return how many existed. Values that are being loaded for them are not stored."""
         if not self.enabled:
             return 0
-        deleted = await self._shell.run(self.store.delete(keys))
+        deleted = await self._driver.run(self.store.delete(keys))
         self.drop_copies(keys)
         return deleted
 
@@ -279,7 +290,7 @@ class AsyncCache:
         """Invalidate all values that have any of these tags, in all processes. Costs one write per tag."""
         if not self.enabled:
             return
-        await self._shell.run(self.store.invalidate((tag, *tags)))
+        await self._driver.run(self.store.invalidate((tag, *tags)))
         self.drop_copies([f"tag:{one}" for one in (tag, *tags)])
 
     def drop_copies(self, keys: Iterable[str]) -> None:
@@ -288,8 +299,8 @@ class AsyncCache:
             self.near.drop([self.prefix + key for key in keys])
 
     async def __aenter__(self) -> Self:
-        await self._shell.open()
+        await self._driver.open()
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:
-        await self._shell.close()
+        await self._driver.close()

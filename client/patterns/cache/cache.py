@@ -9,29 +9,29 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
 
 from pycluster.client.cluster import Cluster
-from pycluster.client.patterns.cache.arguments import check_identified
+from pycluster.client.patterns.cache.arguments import check_id_placeholder
 from pycluster.client.patterns.cache.cached_function import (
     CachedFunction,
     Decorated,
     check_blocking,
     wrap,
 )
-from pycluster.client.patterns.cache.loading_many import LoadingMany
-from pycluster.client.patterns.cache.lookup import Wanted
-from pycluster.client.patterns.cache.naming import KnownNames
+from pycluster.client.patterns.cache.loading_many import BatchLoad
+from pycluster.client.patterns.cache.lookup import CacheRequest
+from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
-from pycluster.client.patterns.cache.read_through import ReadThrough, patience
+from pycluster.client.patterns.cache.read_through import ReadThrough, wait_limits
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.near.near_cache import NearCache
 from pycluster.client.patterns.near.store import MISSING
-from pycluster.client.patterns.steps.blocking_shell import BlockingShell
+from pycluster.client.patterns.steps.blocking_shell import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration
-from pycluster.client.patterns.steps.outages import Outage
+from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.steps import Steps
-from pycluster.client.patterns.values.serializers import JSON, NATIVE, Codec, Serializer, serializer_of
+from pycluster.client.patterns.values.serializers import JSON, NATIVE, Codec, Serializer, resolve_serializer
 from pycluster.client.patterns.values.shapes import shape_of_loaded
-from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT, Values
+from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT, ValueCodec
 
 P = ParamSpec("P")
 Q = ParamSpec("Q")
@@ -56,7 +56,7 @@ class Cached(Decorated, Generic[P, R]):
             self._cache.counts.hits += 1
             return copy  # type: ignore[no-any-return]
         loader = functools.partial(self._cached.function, *given, **kwargs)
-        result: R = self._cache.fetch(self._cached.wanted(key, given, kwargs), loader)
+        result: R = self._cache.fetch(self._cached.request_for(key, given, kwargs), loader)
         return result
 
     def refresh(self, *args: P.args, **kwargs: P.kwargs) -> R:
@@ -114,15 +114,17 @@ class Cache:
         enabled: bool = True,
     ) -> None:
         self.prefix, self.near, self.enabled = prefix, near, enabled
-        serializer = serializer_of(serializer)
-        self._known, self._serializer = KnownNames(), serializer
+        serializer = resolve_serializer(serializer)
+        self._registry, self._serializer = FunctionRegistry(), serializer
         self._native = NATIVE.get(serializer.code)
-        values = Values(Codec(serializer), compress_above)
-        self._shell = BlockingShell(cluster)
-        self._reading = ReadThrough(values, cluster.breaker, threading.Event, **patience(cluster.options))
-        self.store = Store(prefix, values, self._reading.flights)
-        self._outage = Outage.of(cluster, "allow")
-        self.counts = self._reading.counts
+        values = ValueCodec(Codec(serializer), compress_above)
+        self._driver = BlockingDriver(cluster)
+        self._read_through = ReadThrough(
+            values, cluster.breaker, threading.Event, **wait_limits(cluster.options)
+        )
+        self.store = Store(prefix, values, self._read_through.flights)
+        self._outage = OutagePolicy.of(cluster, "allow")
+        self.counts = self._read_through.counts
 
     def cached(
         self,
@@ -149,7 +151,7 @@ class Cache:
         def decorate(function: Callable[P, R]) -> Cached[P, R]:
             check_blocking(function)
             return Cached(
-                self, CachedFunction(function, key, tags, self.prefix, kept, self._known, self._serializer)
+                self, CachedFunction(function, key, tags, self.prefix, kept, self._registry, self._serializer)
             )
 
         return decorate
@@ -171,7 +173,9 @@ class Cache:
             Exception: any exception that the loader raises.
         """
         shaping = functools.partial(shape_of_loaded, loader, self._native)
-        wanted = Wanted(self.prefix + key, Tags.of(self.prefix, tags), Policy.of(ttl, **policy), shaping)
+        wanted = CacheRequest(
+            self.prefix + key, Tags.of(self.prefix, tags), Policy.of(ttl, **policy), shaping
+        )
         result: R = self.fetch(wanted, loader)
         return result
 
@@ -201,43 +205,45 @@ class Cache:
         Raises:
             UsageError: ``key`` has no placeholder for the identifier.
         """
-        check_identified(key)
+        check_id_placeholder(key)
         names = list(dict.fromkeys(keys))
         if not self.enabled:
             return dict(loader(names))
         shaping = functools.partial(shape_of_loaded, loader, self._native, many=True)
         common = Tags.of(self.prefix, tags), Policy.of(ttl, **policy), shaping
-        wanted = {name: Wanted(self.prefix + key.format(name), *common) for name in names}
-        many = LoadingMany(self._reading, wanted)
-        found: dict[K, R] = self._shell.run(
-            many.fetch(), lambda: loader(many.missing), self._shell.client.breaker.hurry
+        wanted = {name: CacheRequest(self.prefix + key.format(name), *common) for name in names}
+        many = BatchLoad(self._read_through, wanted)
+        found: dict[K, R] = self._driver.run(
+            many.fetch(), lambda: loader(many.missing), self._driver.client.breaker.budget
         )
         return found
 
-    def fetch(self, wanted: Wanted, loader: Callable[[], Any]) -> Any:
+    def fetch(self, wanted: CacheRequest, loader: Callable[[], Any]) -> Any:
         """Read through the cache, given a full key. Implements :meth:`cached` and :meth:`get_or_load`."""
         if not self.enabled:
             return loader()
         near = self.near
         if near is None:
-            return self._shell.run(self._reading.fetch(wanted), loader, self._shell.client.breaker.hurry)
+            return self._driver.run(
+                self._read_through.fetch(wanted), loader, self._driver.client.breaker.budget
+            )
         if (copy := near.lookup(wanted.key)) is not MISSING:
             self.counts.hits += 1
             return copy
-        value = self._shell.run(self._reading.fetch(wanted), loader, self._shell.client.breaker.hurry)
-        if near.is_hot(wanted.key) and not self._shell.client.breaker.is_open:
-            near.remember([wanted.key, *wanted.tags.keys], self._reading.copying(wanted))
+        value = self._driver.run(self._read_through.fetch(wanted), loader, self._driver.client.breaker.budget)
+        if near.is_hot(wanted.key) and not self._driver.client.breaker.is_open:
+            near.remember([wanted.key, *wanted.tags.keys], self._read_through.near_cache_decoder(wanted))
         return value
 
     def run(self, steps: Steps[R], loader: Callable[[], Any] | None = None) -> R:
         """Run the steps of a pattern that is built on this cache."""
-        return self._shell.run(steps, loader)
+        return self._driver.run(steps, loader)
 
     def forget(self, full_key: str) -> None:
         """Delete one key, given with its prefix."""
         if not self.enabled:
             return
-        self._shell.run(self.store.unlink([full_key]))
+        self._driver.run(self.store.unlink([full_key]))
         if self.near is not None:
             self.near.drop([full_key])
 
@@ -254,20 +260,20 @@ class Cache:
         if not self.enabled:
             return default
         getting = self.store.get(key, default)
-        return self._shell.run(self._outage.survive(self.prefix + key, getting, lambda _: default))
+        return self._driver.run(self._outage.run_with_fallback(self.prefix + key, getting, lambda _: default))
 
     def set(self, key: str, value: Any, ttl: Duration, *, tags: Iterable[str] = ()) -> None:
         """Store ``value`` under ``key``. Raises SerializationError if it cannot be serialized."""
         if not self.enabled:
             return
-        self._shell.run(self.store.set(key, value, ttl, tags))
+        self._driver.run(self.store.set(key, value, ttl, tags))
         self.drop_copies([key])
 
     def delete(self, *keys: str) -> int:
         """Delete keys and return how many existed. Values that are being loaded for them are not stored."""
         if not self.enabled:
             return 0
-        deleted = self._shell.run(self.store.delete(keys))
+        deleted = self._driver.run(self.store.delete(keys))
         self.drop_copies(keys)
         return deleted
 
@@ -275,7 +281,7 @@ class Cache:
         """Invalidate all values that have any of these tags, in all processes. Costs one write per tag."""
         if not self.enabled:
             return
-        self._shell.run(self.store.invalidate((tag, *tags)))
+        self._driver.run(self.store.invalidate((tag, *tags)))
         self.drop_copies([f"tag:{one}" for one in (tag, *tags)])
 
     def drop_copies(self, keys: Iterable[str]) -> None:
@@ -284,8 +290,8 @@ class Cache:
             self.near.drop([self.prefix + key for key in keys])
 
     def __enter__(self) -> Self:
-        self._shell.open()
+        self._driver.open()
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        self._shell.close()
+        self._driver.close()

@@ -11,13 +11,13 @@ from typing import Any, Final
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache.arguments import CallKeys
-from pycluster.client.patterns.cache.lookup import Wanted
-from pycluster.client.patterns.cache.naming import KnownNames
+from pycluster.client.patterns.cache.lookup import CacheRequest
+from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.values.annotations import UnresolvedAnnotationError, class_of
 from pycluster.client.patterns.values.serializers import NATIVE, Serializer
-from pycluster.client.patterns.values.shapes import Shape, shape_of_loaded, shape_of_result, unshaped
+from pycluster.client.patterns.values.shapes import Shape, no_shape, shape_of_loaded, shape_of_result
 
 RECEIVER_CLASSES_MAX: Final = 64
 """Maximum number of receiver classes for which a cached method memoizes its result conversion."""
@@ -87,7 +87,7 @@ class CachedFunction:
         tags: The tag templates.
         prefix: The cache's key prefix.
         policy: The expiry and refresh policy.
-        known: The registry of the cache's functions, used to detect key collisions.
+        registry: The registry of the cache's functions, used to detect key collisions.
         serializer: The cache's serializer.
     """
 
@@ -98,27 +98,27 @@ class CachedFunction:
         tags: Sequence[str],
         prefix: str,
         policy: Policy,
-        known: KnownNames,
+        registry: FunctionRegistry,
         serializer: Serializer,
     ) -> None:
         self.function = function
-        self._keys = CallKeys(function, key, tags, prefix, known)
+        self._keys = CallKeys(function, key, tags, prefix, registry)
         self.key = self._keys.key
         """Builds the cache key for a call."""
         self._prefix, self._policy = prefix, policy
-        self._shaping = _shaping(function, NATIVE.get(serializer.code))
+        self._shape_resolver = _shape_resolver(function, NATIVE.get(serializer.code))
         self._untagged = None if tags else Tags(prefix, ())
 
-    def wanted(self, key: str, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Wanted:
+    def request_for(self, key: str, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> CacheRequest:
         """Build the cache request for a call whose key is ``key``."""
         tags = self._untagged or Tags.of(self._prefix, self._keys.tags(args, kwargs))
-        return Wanted(key, tags, self._policy, self._shaping(args))
+        return CacheRequest(key, tags, self._policy, self._shape_resolver(args))
 
 
-def _shaping(
+def _shape_resolver(
     function: Callable[..., Any], native: frozenset[type] | None
 ) -> Callable[[tuple[Any, ...]], Callable[[], Shape | None]]:
-    """Return a function that maps the arguments of a call to its ``Wanted.shaping``.
+    """Return a function that maps the arguments of a call to its ``CacheRequest.get_shape``.
 
     A return annotation that cannot be evaluated yet, such as a method's own class, is evaluated at the first
     call. It is evaluated again for each subclass, because ``Self`` depends on the receiver.
@@ -135,5 +135,5 @@ def _shaping(
             return shape_of_loaded(function, native, receiver=receiver)
 
         return lambda args: functools.partial(shape_for, class_of(args[0]) if args else None)
-    shaping = unshaped if shape is None else lambda: shape
-    return lambda _args: shaping
+    get_shape = no_shape if shape is None else lambda: shape
+    return lambda _args: get_shape

@@ -17,16 +17,22 @@ from collections.abc import Callable
 from typing import Final
 
 from pycluster.client.errors import ResponseError
-from pycluster.client.patterns.cache.load_locks import CONFIRM_MS, DEAD_MS, LOCK_MS, RENEWED, Claim
+from pycluster.client.patterns.cache.load_locks import (
+    FIRST_RENEWAL_MS,
+    HOLDER_TIMEOUT_MS,
+    LOCK_MS,
+    RENEWABLE_PREFIX,
+    Claim,
+)
 from pycluster.client.patterns.values.envelope import LoadLock
 from pycluster.runtime import clock
 
 UNCONFIRMED_MS: Final = 900
 """How long other callers wait for a granted lock that is never renewed."""
-GRANT_MS: Final = b"%d" % (LOCK_MS - DEAD_MS + UNCONFIRMED_MS)
+GRANT_MS: Final = b"%d" % (LOCK_MS - HOLDER_TIMEOUT_MS + UNCONFIRMED_MS)
 """The TTL of a granted lock, encoded as a command argument."""
 
-_LOCK: Final = LoadLock(RENEWED + b"%016x").raw
+_LOCK: Final = LoadLock(RENEWABLE_PREFIX + b"%016x").raw
 
 
 class Grants:
@@ -38,22 +44,22 @@ class Grants:
         monotonic_ms: The monotonic clock.
 
     Attributes:
-        are_given: False once a server has rejected GETORLOCK.
+        is_supported: False once a server has rejected GETORLOCK.
     """
 
     def __init__(self, monotonic_ms: Callable[[], int]) -> None:
-        self.are_given, self._monotonic_ms = True, monotonic_ms
-        self.forget()
+        self.is_supported, self._monotonic_ms = True, monotonic_ms
+        self.reset()
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Discard the parent's offers in a forked child, and start a new token sequence."""
         self._offered_ms: dict[bytes, int] = {}
         # A counter with a random start: every hit needs a token, and a random token costs a system call.
-        self._numbers = itertools.count(int(clock.new_token(), 16) // 2)
+        self._token_counter = itertools.count(int(clock.new_token(), 16) // 2)
 
     def offer(self) -> bytes:
         """Create a lock to send with a read. The caller must withdraw it afterwards, even if it was taken."""
-        lock = _LOCK % next(self._numbers)
+        lock = _LOCK % next(self._token_counter)
         self._offered_ms[lock] = self._monotonic_ms()
         return lock
 
@@ -61,23 +67,23 @@ class Grants:
         """Withdraw an offered lock. Return False if it was already taken or was not offered by this cache."""
         return self._offered_ms.pop(lock, None) is not None
 
-    def take(self, there: bytes | None, new: Claim) -> Claim | None:
-        """Take the lock ``there`` if it was granted to this process, and return the claim to load with.
+    def take(self, stored: bytes | None, new: Claim) -> Claim | None:
+        """Take the lock ``stored`` if it was granted to this process, and return the claim to load with.
 
         Only one caller gets the claim. If the grant is old enough that another process may be taking over,
         return ``new``: the caller must then take over the lock too, but need not wait.
         """
-        offered_ms = None if there is None else self._offered_ms.pop(there, None)
-        if there is None or offered_ms is None:
+        offered_ms = None if stored is None else self._offered_ms.pop(stored, None)
+        if stored is None or offered_ms is None:
             return None
-        if self._monotonic_ms() - offered_ms > CONFIRM_MS:
+        if self._monotonic_ms() - offered_ms > FIRST_RENEWAL_MS:
             return new
-        return Claim(new.key, there, LoadLock.of(there).token, is_granted=True)
+        return Claim(new.key, stored, LoadLock.of(stored).token, is_granted=True)
 
     def __len__(self) -> int:
         return len(self._offered_ms)
 
 
-def is_refusal(error: BaseException) -> bool:
+def is_unsupported_error(error: BaseException) -> bool:
     """Return whether an error may mean that the command is unknown to the server or denied by ACL."""
     return isinstance(error, ResponseError) and error.code in ("ERR", "NOPERM")

@@ -16,33 +16,33 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.patterns.cache.failures import NOTHING, raised_elsewhere
+from pycluster.client.patterns.cache.failures import NO_RESULT, decode_failure
 from pycluster.client.patterns.errors import UnreadableValueError
-from pycluster.client.patterns.steps.compare import Comparing, Swap
-from pycluster.client.patterns.steps.keys import beside
-from pycluster.client.patterns.steps.steps import Ask, AskAll, Pause, Renewal, Steps, block, read, write
+from pycluster.client.patterns.steps.compare import CompareAndSet, Swap
+from pycluster.client.patterns.steps.keys import same_slot_key
+from pycluster.client.patterns.steps.steps import Renewal, Send, SendAll, Sleep, Steps, block, read, write
 from pycluster.client.patterns.values.envelope import (
     Entry,
     LoadLock,
-    fresh_for_longer,
-    open_envelope,
-    same_but_fresh,
+    equal_except_freshness,
+    parse_envelope,
+    with_fresh_until,
 )
 from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
 
 RENEW_MS: Final = 1_000
-CONFIRM_MS: Final = 100
+FIRST_RENEWAL_MS: Final = 100
 """Delay before the first renewal of a granted lock."""
-DEAD_MS: Final = 3_000
+HOLDER_TIMEOUT_MS: Final = 3_000
 """A holder that has not renewed its lock for this long is considered dead."""
 LOCK_MS: Final = 60_000
 
 WAKE_TTL_MS: Final = 2_000
 """TTL of the wakeup message that signals the end of a load. Waiters poll again before it expires."""
-PAUSE_MS: Final = 50
+POLL_INTERVAL_MS: Final = 50
 
-RENEWED: Final = b"r"
+RENEWABLE_PREFIX: Final = b"r"
 """Token prefix of locks that are renewed. Locks from earlier versions lack the prefix and simply expire."""
 _TOKEN_BYTES: Final = 17
 ATTEMPTS_MAX: Final = 8
@@ -51,13 +51,13 @@ ATTEMPTS_MAX: Final = 8
 
 def wake_key(key: str, load_lock: LoadLock) -> str:
     """Return the key of a load's wakeup message, which is in the same slot as ``key``."""
-    return beside(key, f":wake:{load_lock.token[:_TOKEN_BYTES].decode('ascii', 'replace')}")
+    return same_slot_key(key, f":wake:{load_lock.token[:_TOKEN_BYTES].decode('ascii', 'replace')}")
 
 
-def waking(key: str, load_lock: LoadLock, said: bytes = NOTHING) -> list[Request[Any]]:
+def wakeup_commands(key: str, load_lock: LoadLock, message: bytes = NO_RESULT) -> list[Request[Any]]:
     """Return the commands that notify all waiters that a load has finished, and of its result."""
     wake = wake_key(key, load_lock)
-    return [write("RPUSH", wake, said), write("PEXPIRE", wake, WAKE_TTL_MS)]
+    return [write("RPUSH", wake, message), write("PEXPIRE", wake, WAKE_TTL_MS)]
 
 
 @attrs.define(eq=False)
@@ -77,15 +77,15 @@ class Claim:
     token: bytes = b""
     is_granted: bool = False
 
-    def is_ours(self, there: bytes) -> bool:
-        """Return whether ``there`` is still this claim, possibly renewed or with another token appended."""
+    def is_ours(self, current: bytes) -> bool:
+        """Return whether ``current`` is still this claim, possibly renewed or with another token appended."""
         if self.token:
-            return there.startswith(LoadLock(b"").raw) and self.token in there
-        return same_but_fresh(there, self.raw)
+            return current.startswith(LoadLock(b"").raw) and self.token in current
+        return equal_except_freshness(current, self.raw)
 
-    def signs(self, said: bytes = NOTHING) -> list[Request[Any]]:
+    def wakeup_commands(self, message: bytes = NO_RESULT) -> list[Request[Any]]:
         """Return the commands that notify this load's waiters that it has finished."""
-        return waking(self.key, LoadLock.of(self.raw), said) if self.token else []
+        return wakeup_commands(self.key, LoadLock.of(self.raw), message) if self.token else []
 
 
 class LoadLocks:
@@ -94,7 +94,7 @@ class LoadLocks:
     Args:
         wait_slice_s: How long one blocking command may wait for another process.
         blocked_max: How many callers may wait in a blocking command at once. Additional callers poll.
-        random_share: Returns a random number in [0, 1).
+        random_fraction: Returns a random number in [0, 1).
         now_ms: Returns the Unix time.
     """
 
@@ -102,12 +102,12 @@ class LoadLocks:
         self,
         wait_slice_s: float,
         blocked_max: int,
-        random_share: Callable[[], float],
+        random_fraction: Callable[[], float],
         now_ms: Callable[[], int],
     ) -> None:
         self._wait_slice_s, self._blocked_max = wait_slice_s, blocked_max
-        self._random_share, self._now_ms = random_share, now_ms
-        self.comparing = Comparing()
+        self._random_fraction, self._now_ms = random_fraction, now_ms
+        self.cas = CompareAndSet()
         self._blocked: list[LoadLock] = []
 
     def reset_after_fork(self) -> None:
@@ -116,35 +116,35 @@ class LoadLocks:
 
     def new(self, key: str) -> Claim:
         """Create a load lock without storing it."""
-        token = RENEWED + clock.new_token().encode()
+        token = RENEWABLE_PREFIX + clock.new_token().encode()
         return Claim(key, LoadLock(token).raw, token)
 
-    def claim(self, claim: Claim, there: bytes | None, *, join: bool = False) -> Steps[bool]:
-        """Replace ``there`` with a new load lock. Return False if the key has changed in the meantime.
+    def claim(self, claim: Claim, current: bytes | None, *, join: bool = False) -> Steps[bool]:
+        """Replace ``current`` with a new load lock. Return False if the key has changed in the meantime.
 
         Args:
             claim: The new lock.
-            there: The bytes last read from the key, or None if the key was missing.
-            join: Whether ``there`` is the lock of another caller, which may still finish and store its value.
+            current: The bytes last read from the key, or None if the key was missing.
+            join: Whether ``current`` is the lock of another caller, which may still finish and store its value.
         """
-        claim.raw = there + claim.token if join and there is not None else LoadLock(claim.token).raw
-        if there is None:
-            claiming = write("SET", claim.key, claim.raw, "NX", "PX", LOCK_MS, repeatable=True)
-            return bool((yield Ask(claiming)))
-        return (yield from self.comparing.replace(claim.key, there, claim.raw, LOCK_MS))
+        claim.raw = current + claim.token if join and current is not None else LoadLock(claim.token).raw
+        if current is None:
+            request = write("SET", claim.key, claim.raw, "NX", "PX", LOCK_MS, repeatable=True)
+            return bool((yield Send(request)))
+        return (yield from self.cas.replace(claim.key, current, claim.raw, LOCK_MS))
 
-    def mark(self, key: str, raw: bytes, fresh_ms: int) -> Steps[Claim | None]:
+    def mark_fresh(self, key: str, raw: bytes, fresh_ms: int) -> Steps[Claim | None]:
         """Mark an old value as fresh for the duration of a refresh. Return None if another caller is
         refreshing.
         """
-        (claim,) = yield from self.mark_many([(key, raw, fresh_ms)])
+        (claim,) = yield from self.mark_fresh_many([(key, raw, fresh_ms)])
         return claim
 
-    def mark_many(self, values: Sequence[tuple[str, bytes, int]]) -> Steps[list[Claim | None]]:
-        """Apply :meth:`mark` to several ``(key, raw, fresh_ms)`` tuples at once."""
+    def mark_fresh_many(self, values: Sequence[tuple[str, bytes, int]]) -> Steps[list[Claim | None]]:
+        """Apply :meth:`mark_fresh` to several ``(key, raw, fresh_ms)`` tuples at once."""
         now_ms = self._now_ms()
-        claims = [Claim(key, fresh_for_longer(raw, now_ms + fresh_ms)) for key, raw, fresh_ms in values]
-        marked = yield from self.comparing.swap_many(
+        claims = [Claim(key, with_fresh_until(raw, now_ms + fresh_ms)) for key, raw, fresh_ms in values]
+        marked = yield from self.cas.swap_many(
             [Swap(one.key, raw, one.raw, None) for one, (_, raw, _) in zip(claims, values, strict=True)]
         )
         return [one if is_marked else None for one, is_marked in zip(claims, marked, strict=True)]
@@ -153,41 +153,41 @@ class LoadLocks:
         """Return the renewal that keeps the lock alive, or the old value fresh, while the loader runs."""
         if claim.token:
             return Renewal(
-                lambda: self.comparing.replace(claim.key, claim.raw, claim.raw, LOCK_MS),
+                lambda: self.cas.replace(claim.key, claim.raw, claim.raw, LOCK_MS),
                 RENEW_MS,
-                CONFIRM_MS if claim.is_granted else None,
+                FIRST_RENEWAL_MS if claim.is_granted else None,
             )
 
         def renew() -> Steps[None]:
-            fresh = fresh_for_longer(claim.raw, self._now_ms() + fresh_ms)
-            if (yield from self.comparing.replace(claim.key, claim.raw, fresh, None)):
+            fresh = with_fresh_until(claim.raw, self._now_ms() + fresh_ms)
+            if (yield from self.cas.replace(claim.key, claim.raw, fresh, None)):
                 claim.raw = fresh
 
         return Renewal(renew, max(1, fresh_ms // 2))
 
-    def life_ms(self, key: str, load_lock: LoadLock) -> Steps[int]:
+    def lease_ms(self, key: str, load_lock: LoadLock) -> Steps[int]:
         """Return how long the lock's holder has left to renew it, or 0 if it is considered dead."""
-        return (yield from self._lives_ms({key: load_lock})).get(key, DEAD_MS)
+        return (yield from self._leases_ms({key: load_lock})).get(key, HOLDER_TIMEOUT_MS)
 
-    def dead_among(self, load_locks: Mapping[str, LoadLock]) -> Steps[set[str]]:
+    def find_dead(self, load_locks: Mapping[str, LoadLock]) -> Steps[set[str]]:
         """Return the keys of the load locks whose holders have not renewed them in time."""
-        return {key for key, life_ms in (yield from self._lives_ms(load_locks)).items() if not life_ms}
+        return {key for key, lease_ms in (yield from self._leases_ms(load_locks)).items() if not lease_ms}
 
-    def _lives_ms(self, load_locks: Mapping[str, LoadLock]) -> Steps[dict[str, int]]:
-        """Return :meth:`life_ms` for each lock that still exists and is of the renewed kind."""
-        keys = [key for key, one in load_locks.items() if one.token.startswith(RENEWED)]
-        replies = (yield AskAll([read("PTTL", key) for key in keys])) if keys else []
+    def _leases_ms(self, load_locks: Mapping[str, LoadLock]) -> Steps[dict[str, int]]:
+        """Return :meth:`lease_ms` for each lock that still exists and is of the renewed kind."""
+        keys = [key for key, one in load_locks.items() if one.token.startswith(RENEWABLE_PREFIX)]
+        replies = (yield SendAll([read("PTTL", key) for key in keys])) if keys else []
         for reply in replies:
             if isinstance(reply, Exception):
                 raise reply
         return {
-            key: max(0, left_ms + 1 - (LOCK_MS - DEAD_MS))
-            for key, left_ms in zip(keys, replies, strict=True)
-            if left_ms >= 0
+            key: max(0, remaining_ms + 1 - (LOCK_MS - HOLDER_TIMEOUT_MS))
+            for key, remaining_ms in zip(keys, replies, strict=True)
+            if remaining_ms >= 0
         }
 
-    def wait(self, key: str, load_lock: LoadLock, life_ms: int) -> Steps[Entry | Exception | None]:
-        """Wait until a load finishes, but not much longer than its holder's ``life_ms``.
+    def wait(self, key: str, load_lock: LoadLock, lease_ms: int) -> Steps[Entry | Exception | None]:
+        """Wait until a load finishes, but not much longer than its holder's ``lease_ms``.
 
         Returns:
             The exception that the holder's loader raised, or its result if that is not cached. None means
@@ -195,59 +195,59 @@ class LoadLocks:
         """
         wake = wake_key(key, load_lock)
         if len(self._blocked) >= self._blocked_max:
-            yield Pause(round(PAUSE_MS * (0.5 + self._random_share())))
-            said = yield Ask(read("LINDEX", wake, 0))
+            yield Sleep(round(POLL_INTERVAL_MS * (0.5 + self._random_fraction())))
+            message = yield Send(read("LINDEX", wake, 0))
         else:
             self._blocked.append(load_lock)
             try:
                 # BLMOVE onto the same list leaves the message in place for the next waiter.
-                slice_s = min(self._wait_slice_s, max(life_ms, PAUSE_MS) / 1_000)
+                slice_s = min(self._wait_slice_s, max(lease_ms, POLL_INTERVAL_MS) / 1_000)
                 slice_ms = round(slice_s * 1_000)
-                said = yield Ask(
-                    block("BLMOVE", wake, wake, "LEFT", "RIGHT", slice_s, key=wake, for_ms=slice_ms)
+                message = yield Send(
+                    block("BLMOVE", wake, wake, "LEFT", "RIGHT", slice_s, key=wake, block_ms=slice_ms)
                 )
             finally:
                 self._blocked.pop()
-        if not isinstance(said, bytes):
+        if not isinstance(message, bytes):
             return None
-        return opened if isinstance(opened := _opened(said), Entry) else raised_elsewhere(said)
+        return opened if isinstance(opened := _try_open_envelope(message), Entry) else decode_failure(message)
 
     def replace(
-        self, claim: Claim, value: bytes, ttl_ms: int, others: Sequence[Request[Any]]
+        self, claim: Claim, value: bytes, ttl_ms: int, extra_requests: Sequence[Request[Any]]
     ) -> Steps[tuple[bool, list[Any]]]:
-        """Replace the claim with ``value``, wake the waiters, and then send the commands in ``others``.
+        """Replace the claim with ``value``, wake the waiters, and then send the commands in ``extra_requests``.
 
         Returns:
-            Whether the value was stored, and the replies to ``others``. The value is not stored if the key
+            Whether the value was stored, and the replies to ``extra_requests``. The value is not stored if the key
             was deleted or overwritten in the meantime.
         """
-        signs = claim.signs()
+        wakeups = claim.wakeup_commands()
         for _ in range(ATTEMPTS_MAX):
-            stored, *replies = yield from self.comparing.replace_and(
-                claim.key, claim.raw, value, ttl_ms, [*signs, *others]
+            stored, *replies = yield from self.cas.replace_and(
+                claim.key, claim.raw, value, ttl_ms, [*wakeups, *extra_requests]
             )
             if stored:
                 break
-            there = yield Ask(read("GET", claim.key))
-            if there is None or not claim.is_ours(there):
+            current = yield Send(read("GET", claim.key))
+            if current is None or not claim.is_ours(current):
                 break
-            claim.raw = there
-        return bool(stored), replies[len(signs) :]
+            claim.raw = current
+        return bool(stored), replies[len(wakeups) :]
 
-    def give_up(self, claim: Claim, said: bytes = NOTHING) -> Steps[None]:
+    def release(self, claim: Claim, message: bytes = NO_RESULT) -> Steps[None]:
         """Delete the claim and wake the waiters.
 
         Args:
             claim: The stored claim.
-            said: The wakeup message: an uncached value, or the result of
+            message: The wakeup message: an uncached value, or the result of
                 :func:`~pycluster.client.patterns.cache.failures.describe`. By default, the next waiter tries
                 to load.
         """
-        yield from self.comparing.delete_and(claim.key, claim.raw, claim.signs(said))
+        yield from self.cas.delete_and(claim.key, claim.raw, claim.wakeup_commands(message))
 
 
-def _opened(said: bytes) -> Entry | LoadLock | None:
+def _try_open_envelope(message: bytes) -> Entry | LoadLock | None:
     try:
-        return open_envelope(said)
+        return parse_envelope(message)
     except UnreadableValueError:
         return None

@@ -16,47 +16,47 @@ from pycluster.client.errors import (
     UsageError,
     WrongTypeError,
 )
-from pycluster.client.patterns.cache.failures import LEFT_OUT, remembered
-from pycluster.client.patterns.cache.grants import GRANT_MS, Grants, is_refusal
+from pycluster.client.patterns.cache.failures import OMITTED, decode_absent_error
+from pycluster.client.patterns.cache.grants import GRANT_MS, Grants, is_unsupported_error
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import PatternError, UnreadableValueError
 from pycluster.client.patterns.near.state import Decode
-from pycluster.client.patterns.steps.keys import OWNER, is_others_lock
-from pycluster.client.patterns.steps.outages import is_there, met
-from pycluster.client.patterns.steps.steps import Ask, AskAll, Steps, read
-from pycluster.client.patterns.values.envelope import ERROR, IN_PARTS, SHAPED, Entry, LoadLock, open_envelope
-from pycluster.client.patterns.values.shapes import Shape, unshaped
-from pycluster.client.patterns.values.values import Values
+from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_plain_lock
+from pycluster.client.patterns.steps.outages import is_available, record_failure
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read
+from pycluster.client.patterns.values.envelope import ERROR, IN_PARTS, SHAPED, Entry, LoadLock, parse_envelope
+from pycluster.client.patterns.values.shapes import Shape, no_shape
+from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.resp import encode
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, is_outage
 
 log = logging.getLogger(__name__)
 
-EARLY_COSTS: Final = 5
+EARLY_REFRESH_FACTOR: Final = 5
 """Nearly all early refreshes happen within this multiple of the load duration before expiry."""
 
 
 @attrs.define(eq=False)
-class Wanted:
+class CacheRequest:
     """A request for one cached value.
 
     Attributes:
         key: The value's full key.
         tags: Tags that must not have been invalidated.
         policy: The expiry and refresh policy.
-        shaping: Returns the value's shape if the serializer does not support its type natively. Called only
+        get_shape: Returns the value's shape if the serializer does not support its type natively. Called only
             when needed.
     """
 
     key: str
     tags: Tags
     policy: Policy
-    shaping: Callable[[], Shape | None] = unshaped
+    get_shape: Callable[[], Shape | None] = no_shape
 
 
 @attrs.define(eq=False)
-class Seen:
+class ReadResult:
     """The result of reading a key: a usable value, a load lock, unusable data to be replaced, or nothing.
 
     Attributes:
@@ -98,7 +98,7 @@ class Lookup:
 
     def __init__(
         self,
-        values: Values,
+        values: ValueCodec,
         breaker: CircuitBreaker,
         now_ms: Callable[[], int],
         monotonic_ms: Callable[[], int],
@@ -107,129 +107,131 @@ class Lookup:
         self._now_ms, self.monotonic_ms = now_ms, monotonic_ms
         self.grants = Grants(monotonic_ms)
 
-    def copying(self, wanted: Wanted) -> Decode:
+    def near_cache_decoder(self, request: CacheRequest) -> Decode:
         """Return the function with which a near cache decodes the value from its key and its tag keys."""
 
         def decode(values: Sequence[Any]) -> tuple[Callable[[], Any], int] | None:
             raw, *versions = (None if value is None else encode(value) for value in values)
-            found = None if raw is None else open_envelope(raw)
+            found = None if raw is None else parse_envelope(raw)
             if not isinstance(found, Entry) or found.flags & (ERROR | IN_PARTS):
                 return None
-            if found.tags != wanted.tags.listed(versions):
+            if found.tags != request.tags.encode_versions(versions):
                 return None
             # Expire the local copy early, so that reads reach the server in time to trigger an early refresh.
-            early_ms = round(EARLY_COSTS * wanted.policy.early * found.cost_us / 1_000)
-            good_ms = found.fresh_until_ms - self._now_ms() - max(wanted.policy.ahead_ms, early_ms)
-            return (functools.partial(self._value, found, wanted), good_ms) if good_ms > 0 else None
+            early_ms = round(EARLY_REFRESH_FACTOR * request.policy.early * found.cost_us / 1_000)
+            valid_ms = found.fresh_until_ms - self._now_ms() - max(request.policy.ahead_ms, early_ms)
+            return (functools.partial(self._value, found, request), valid_ms) if valid_ms > 0 else None
 
         return decode
 
-    def _seen(self, wanted: Wanted, locking: bool = False) -> Steps[Seen | None]:
+    def _try_read(self, request: CacheRequest, locking: bool = False) -> Steps[ReadResult | None]:
         """Read the key. Return None if the cluster is unavailable.
 
         With ``locking``, a server that supports GETORLOCK stores a load lock if the key is missing.
         """
-        if self._breaker.is_open and not (yield from self.is_there(wanted.key)):
+        if self._breaker.is_open and not (yield from self.is_available(request.key)):
             return None
         try:
-            return (yield from self._look(wanted, locking and self.grants.are_given))
+            return (yield from self._read(request, locking and self.grants.is_supported))
         except ClusterError as exc:
-            self.survive(exc, wanted.key)
+            self.tolerate(exc, request.key)
             return None
 
-    def is_there(self, key: str) -> Steps[bool]:
+    def is_available(self, key: str) -> Steps[bool]:
         """Return whether the circuit breaker allows a request for ``key``."""
-        return not self._breaker.is_open or (yield from is_there(self._breaker, key))
+        return not self._breaker.is_open or (yield from is_available(self._breaker, key))
 
-    def _look(self, wanted: Wanted, locking: bool) -> Steps[Seen | None]:
+    def _read(self, request: CacheRequest, locking: bool) -> Steps[ReadResult | None]:
         """Read the key. Return None if the cache must not write to it."""
-        valid: bytes | None = b""
+        tag_versions: bytes | None = b""
         lock = self.grants.offer() if locking else None
-        reading = read("GET", wanted.key) if lock is None else read("GETORLOCK", wanted.key, lock, GRANT_MS)
+        command = read("GET", request.key) if lock is None else read("GETORLOCK", request.key, lock, GRANT_MS)
         try:
-            if wanted.tags.names:
-                raw, *versions = yield AskAll([reading, *wanted.tags.reading()], any_order=True)
+            if request.tags.names:
+                raw, *versions = yield SendAll([command, *request.tags.read_commands()], any_order=True)
                 if isinstance(raw, Exception):
                     raise raw
-                valid = wanted.tags.listed(versions)
+                tag_versions = request.tags.encode_versions(versions)
             else:
-                raw = yield Ask(reading)
+                raw = yield Send(command)
         except BaseException as exc:
             if lock is None:
                 raise
             self.grants.withdraw(lock)
-            if not is_refusal(exc):
+            if not is_unsupported_error(exc):
                 raise
-            seen = yield from self._look(wanted, locking=False)
+            seen = yield from self._read(request, locking=False)
             # set only now: if GET had failed too, the error was not specific to GETORLOCK
-            self.grants.are_given = False
+            self.grants.is_supported = False
             return seen
         if lock is not None:
             if type(raw) is int or raw == lock:  # `raw == lock` if the command was retried after a lost reply
-                return Seen(lock, load_lock=LoadLock.of(lock), is_granted=True)
+                return ReadResult(lock, load_lock=LoadLock.of(lock), is_granted=True)
             self.grants.withdraw(lock)
-        return (yield from self._meaning(wanted, raw, valid))
+        return (yield from self._interpret(request, raw, tag_versions))
 
-    def look_many(self, wanted: Sequence[Wanted]) -> Steps[list[Seen | None]]:
-        """Read several keys that share the same tags in one round trip, like :meth:`_look`."""
-        tags = wanted[0].tags.reading()
-        replies = yield AskAll([*tags, *(read("GET", one.key) for one in wanted)], any_order=True)
-        valid = wanted[0].tags.listed(replies[: len(tags)])
-        seen: list[Seen | None] = []
-        for one, raw in zip(wanted, replies[len(tags) :], strict=True):
+    def read_many(self, request: Sequence[CacheRequest]) -> Steps[list[ReadResult | None]]:
+        """Read several keys that share the same tags in one round trip, like :meth:`_read`."""
+        tags = request[0].tags.read_commands()
+        replies = yield SendAll([*tags, *(read("GET", one.key) for one in request)], any_order=True)
+        tag_versions = request[0].tags.encode_versions(replies[: len(tags)])
+        seen: list[ReadResult | None] = []
+        for one, raw in zip(request, replies[len(tags) :], strict=True):
             if isinstance(raw, WrongTypeError):  # the key holds another data type; leave it untouched
-                self.survive(raw, one.key)
+                self.tolerate(raw, one.key)
                 seen.append(None)
                 continue
             if isinstance(raw, Exception):
                 raise raw
-            seen.append((yield from self._meaning(one, raw, valid)))
+            seen.append((yield from self._interpret(one, raw, tag_versions)))
         return seen
 
-    def _meaning(self, wanted: Wanted, raw: bytes | None, valid: bytes | None) -> Steps[Seen | None]:
-        """Interpret the bytes ``raw`` stored under the key. See :meth:`_look`."""
+    def _interpret(
+        self, request: CacheRequest, raw: bytes | None, tag_versions: bytes | None
+    ) -> Steps[ReadResult | None]:
+        """Interpret the bytes ``raw`` stored under the key. See :meth:`_read`."""
         if raw is None:
-            return Seen()
+            return ReadResult()
         try:
-            found = open_envelope(raw)
+            found = parse_envelope(raw)
             if isinstance(found, LoadLock):
-                return Seen(raw, load_lock=found)
-            if found.tags == valid:
-                return Seen(raw, (yield from self.values.gathered(wanted.key, found)))
+                return ReadResult(raw, load_lock=found)
+            if found.tags == tag_versions:
+                return ReadResult(raw, (yield from self.values.reassemble(request.key, found)))
         except UnreadableValueError as exc:
-            if is_others_lock(raw):
-                log.warning("not caching %s: a lock with the same name exists", wanted.key)
+            if is_plain_lock(raw):
+                log.warning("not caching %s: a lock with the same name exists", request.key)
                 return None
-            if not raw.startswith(OWNER.encode()):
-                log.warning("reloading %s: %s", wanted.key, exc)
-        return Seen(raw)
+            if not raw.startswith(LOCK_OWNER_PREFIX.encode()):
+                log.warning("reloading %s: %s", request.key, exc)
+        return ReadResult(raw)
 
-    def result(self, entry: Entry, wanted: Wanted) -> Result | None:
+    def result(self, entry: Entry, request: CacheRequest) -> Result | None:
         """Decode a stored entry into the caller's result. Return None if it is unreadable."""
         try:
-            value = self._value(entry, wanted)
+            value = self._value(entry, request)
             if not entry.flags & ERROR:
                 return Result(value)
-            if value == LEFT_OUT:
+            if value == OMITTED:
                 return None
-            return Result(error=remembered(value, wanted.policy.absent_errors))
+            return Result(error=decode_absent_error(value, request.policy.absent_errors))
         except UnreadableValueError as exc:
-            log.warning("reloading %s: %s", wanted.key, exc)
+            log.warning("reloading %s: %s", request.key, exc)
             return None
 
-    def is_left_out(self, entry: Entry) -> bool:
+    def is_omitted(self, entry: Entry) -> bool:
         """Return whether the entry records that a batch loader omitted this key."""
         try:
-            return bool(entry.flags & ERROR) and self.values.decoded(entry) == LEFT_OUT
+            return bool(entry.flags & ERROR) and self.values.decode(entry) == OMITTED
         except UnreadableValueError:
             return False
 
-    def _value(self, entry: Entry, wanted: Wanted) -> Any:
-        value = self.values.decoded(entry)
-        shape = wanted.shaping() if entry.flags & SHAPED else None
-        return value if shape is None else shape.built(value)
+    def _value(self, entry: Entry, request: CacheRequest) -> Any:
+        value = self.values.decode(entry)
+        shape = request.get_shape() if entry.flags & SHAPED else None
+        return value if shape is None else shape.decode(value)
 
-    def survive(self, error: ClusterError, key: str) -> None:
+    def tolerate(self, error: ClusterError, key: str) -> None:
         """Handle a cluster error so that the caller can bypass the cache.
 
         Usage, authentication, permission and pattern errors are re-raised.
@@ -237,6 +239,6 @@ class Lookup:
         if isinstance(error, (UsageError, AuthenticationError, NoPermissionError, PatternError)):
             raise error
         if is_outage(error):
-            met(self._breaker, key, error)
+            record_failure(self._breaker, key, error)
         else:
             log.warning("bypassing the cache for %s: %s", key, error)

@@ -26,21 +26,21 @@ _TEXTUAL: Final = (datetime.date, datetime.time, datetime.timedelta, decimal.Dec
 _BASES: Final = (str, bytes, bool, int, float)
 
 
-def text_of(value: Any) -> str | None:
+def stable_repr(value: Any) -> str | None:
     """Return the stable string for a primitive value or a collection of them, or None if there is none."""
-    return _text(value, text_of)
+    return _text(value, stable_repr)
 
 
-def argument_text(value: Any) -> str | None:
-    """Like :func:`text_of`, but for a call argument, which may also contain value objects.
+def argument_repr(value: Any) -> str | None:
+    """Like :func:`stable_repr`, but for a call argument, which may also contain value objects.
 
     Function names do not use this, because a value object in a closure may be mutable state, such as
     settings.
     """
     fields = _fields_of(value)
     if fields is None:
-        return _text(value, argument_text)
-    text = argument_text(fields)
+        return _text(value, argument_repr)
+    text = argument_repr(fields)
     if text is None:
         return None
     # Hashed, because fields may hold secrets that any user allowed to list keys could read.
@@ -83,10 +83,10 @@ def _text(value: Any, item_text: Callable[[Any], str | None]) -> str | None:
 
 
 def _joined(
-    start: str, texts: Iterator[str | None] | tuple[str | None, ...], end: str, between: str = ","
+    start: str, texts: Iterator[str | None] | tuple[str | None, ...], end: str, separator: str = ","
 ) -> str | None:
     found = list(texts)
-    return None if None in found else f"{start}{between.join(map(str, found))}{end}"
+    return None if None in found else f"{start}{separator.join(map(str, found))}{end}"
 
 
 @attrs.define
@@ -98,21 +98,21 @@ class FunctionName:
 
     Attributes:
         text: The name.
-        unnamed: Bound values without a stable representation, such as a method's receiver. These require an
+        unrepresentable: Bound values without a stable representation, such as a method's receiver. These require an
             explicit key.
-        around: Closure variables without a stable representation, such as a connection, and their values.
+        captured: Closure variables without a stable representation, such as a connection, and their values.
         source: The file and line of the definition, to detect two functions of the same name in one file.
-        loaded: The module's globals and spec. One of them changes when the module is reloaded or a script is
+        module_identity: The module's globals and spec. One of them changes when the module is reloaded or a script is
             rerun, which redefines all its functions.
         inner: The underlying function, without its ``functools.wraps`` wrappers.
         wrappers: The names of those wrappers, outermost first.
     """
 
     text: str
-    unnamed: list[str] = attrs.field(factory=list)
-    around: dict[str, Any] = attrs.field(factory=dict)
+    unrepresentable: list[str] = attrs.field(factory=list)
+    captured: dict[str, Any] = attrs.field(factory=dict)
     source: tuple[str, int] | None = None
-    loaded: tuple[Any, Any] = attrs.field(default=(None, None), repr=False)
+    module_identity: tuple[Any, Any] = attrs.field(default=(None, None), repr=False)
     inner: Any = None
     wrappers: tuple[str, ...] = ()
 
@@ -126,9 +126,9 @@ class FunctionName:
             return name
         if isinstance(function, types.MethodType):
             name, owner = cls.of(function.__func__), function.__self__
-            whole = f"{owner.__module__}.{owner.__qualname__}" if isinstance(owner, type) else "<object>"
+            owner_name = f"{owner.__module__}.{owner.__qualname__}" if isinstance(owner, type) else "<object>"
             # else the name already identifies the class
-            if "<" in whole or name.text != f"{whole}.{function.__name__}":
+            if "<" in owner_name or name.text != f"{owner_name}.{function.__name__}":
                 name._add("self", owner)
             return name
         try:
@@ -136,15 +136,15 @@ class FunctionName:
         except AttributeError:
             return cls(f"{type(function).__module__}.{type(function).__qualname__}", ["self"])
         if isinstance(function, types.FunctionType):
-            name.loaded = function.__globals__, function.__globals__.get("__spec__")
-            written = function
+            name.module_identity = function.__globals__, function.__globals__.get("__spec__")
+            defined = function
             if "<" in name.text:  # <locals> or <lambda>
-                name._add_surroundings(function)
+                name._add_closure(function)
             else:
                 name.inner, name.wrappers = _unwrapped(function)
-                written = name.inner
-            if isinstance(written, types.FunctionType):
-                name.source = written.__code__.co_filename, written.__code__.co_firstlineno
+                defined = name.inner
+            if isinstance(defined, types.FunctionType):
+                name.source = defined.__code__.co_filename, defined.__code__.co_firstlineno
         elif hasattr(function, "__wrapped__"):  # another cached function, or functools.cache
             return cls.of(function.__wrapped__)
         elif not isinstance(
@@ -153,16 +153,16 @@ class FunctionName:
             name._add("self", owner)  # a method implemented in C
         return name
 
-    def _add_surroundings(self, function: types.FunctionType) -> None:
+    def _add_closure(self, function: types.FunctionType) -> None:
         if function.__name__ == "<lambda>":
             self.text += _digest(function.__code__)
         for variable, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
             try:
-                self._add(variable, cell.cell_contents, is_around=True)
+                self._add(variable, cell.cell_contents, is_captured=True)
             except ValueError:  # the cell is still empty, as in a recursive closure
                 continue
 
-    def _add(self, variable: str, value: Any, *, is_around: bool = False) -> None:
+    def _add(self, variable: str, value: Any, *, is_captured: bool = False) -> None:
         """Add a value to the name. Empty collections are skipped, because they may be filled later."""
         if isinstance(value, (list, dict, set)) and not value:
             return
@@ -172,18 +172,18 @@ class FunctionName:
             text = None if "<" in value.__qualname__ else f"{value.__module__}.{value.__qualname__}"
         elif callable(value) and (hasattr(value, "__qualname__") or isinstance(value, functools.partial)):
             inner = FunctionName.of(value)
-            self.unnamed += [f"{variable}.{name}" for name in inner.unnamed]
-            self.around |= {f"{variable}.{name}": one for name, one in inner.around.items()}
+            self.unrepresentable += [f"{variable}.{name}" for name in inner.unrepresentable]
+            self.captured |= {f"{variable}.{name}": one for name, one in inner.captured.items()}
             text = inner.text
         elif dataclasses.is_dataclass(value):
-            fields = text_of({one.name: getattr(value, one.name) for one in dataclasses.fields(value)})
+            fields = stable_repr({one.name: getattr(value, one.name) for one in dataclasses.fields(value)})
             text = None if fields is None else f"{type(value).__qualname__}{fields}"
         else:
-            text = text_of(value)
-        if text is None and is_around:
-            self.around[variable] = value
+            text = stable_repr(value)
+        if text is None and is_captured:
+            self.captured[variable] = value
         elif text is None:
-            self.unnamed.append(variable)
+            self.unrepresentable.append(variable)
         else:
             self.text += f"[{variable}={text}]"
 
@@ -193,15 +193,15 @@ def _unwrapped(function: Any) -> tuple[Any, tuple[str, ...]]:
     wrappers = []
     while isinstance(function, types.FunctionType) and hasattr(function, "__wrapped__"):
         cells = zip(function.__code__.co_freevars, function.__closure__ or (), strict=True)
-        values = [f"{name}={text}" for name, cell in cells if (text := _text_in(cell)) is not None]
+        values = [f"{name}={text}" for name, cell in cells if (text := _cell_repr(cell)) is not None]
         wrappers.append(f"{function.__code__.co_qualname} {' '.join(values)}")
         function = function.__wrapped__
     return function, tuple(wrappers)
 
 
-def _text_in(cell: types.CellType) -> str | None:
+def _cell_repr(cell: types.CellType) -> str | None:
     try:
-        return text_of(cell.cell_contents)
+        return stable_repr(cell.cell_contents)
     except ValueError:  # the cell is still empty
         return None
 
@@ -216,25 +216,25 @@ def _digest(code: types.CodeType) -> str:
             if isinstance(one, types.CodeType):
                 add(one)
             else:  # set order differs between processes
-                hashed.update(str(text_of(one) if isinstance(one, frozenset) else repr(one)).encode())
+                hashed.update(str(stable_repr(one) if isinstance(one, frozenset) else repr(one)).encode())
 
     add(code)
     return hashed.hexdigest()
 
 
 @attrs.frozen
-class _Known:
+class _Fingerprint:
     """The properties that distinguish functions of the same name. Captured objects are compared by
     identity.
     """
 
     source: tuple[str, int] | None
-    loaded: tuple[Any, Any]
-    around: dict[str, int]
+    module_identity: tuple[Any, Any]
+    captured: dict[str, int]
     inner: Any
     wrappers: tuple[str, ...]
 
-    def difference(self, other: _Known) -> str:
+    def difference(self, other: _Fingerprint) -> str:
         """Describe how the two functions differ. Return "" if they do not, or if one redefines the other.
 
         Redefinition is common in notebooks.
@@ -243,30 +243,33 @@ class _Known:
             return "their decorators"
         if self.source is None or other.source is None or self.source[0] != other.source[0]:
             return ""
-        if any(one is not another for one, another in zip(self.loaded, other.loaded, strict=True)):
+        if any(
+            one is not another
+            for one, another in zip(self.module_identity, other.module_identity, strict=True)
+        ):
             return ""
         if self.source != other.source:
             return "their code"
-        return "" if self.around == other.around else " and ".join(self.around | other.around)
+        return "" if self.captured == other.captured else " and ".join(self.captured | other.captured)
 
 
-class KnownNames:
+class FunctionRegistry:
     """A registry of one cache's functions that detects key collisions between them."""
 
     def __init__(self) -> None:
-        self._known: dict[str, _Known] = {}
+        self._fingerprints: dict[str, _Fingerprint] = {}
         self._templates: dict[str, str] = {}
 
     def add(self, name: FunctionName) -> None:
         """Register a function. Raises UsageError if its keys would collide with another function's."""
-        around = {variable: id(value) for variable, value in name.around.items()}
-        known = _Known(name.source, name.loaded, around, name.inner, name.wrappers)
-        if differing := self._known.get(name.text, known).difference(known):
+        captured = {variable: id(value) for variable, value in name.captured.items()}
+        fingerprint = _Fingerprint(name.source, name.module_identity, captured, name.inner, name.wrappers)
+        if differing := self._fingerprints.get(name.text, fingerprint).difference(fingerprint):
             raise UsageError(
                 f"two cached functions are named {name.text} but differ in {differing}; give each "
                 f'an explicit key, such as key="user:{{user_id}}"'
             )
-        self._known[name.text] = known
+        self._fingerprints[name.text] = fingerprint
 
     def add_template(self, template: str, function: str) -> None:
         """Register a function with an explicit key template, and warn if another function uses the same one.

@@ -41,7 +41,7 @@ class Policy:
             (stale-while-revalidate).
         absent_ttl_ms: ``absent_ttl``: how long None or one of the ``absent_errors`` stays fresh. Defaults to
             ``ttl``.
-        left_out_ms: How long to cache that a batch loader omitted a key: ``absent_ttl`` if set, otherwise 0.
+        omitted_ttl_ms: How long to cache that a batch loader omitted a key: ``absent_ttl`` if set, otherwise 0.
         absent_errors: Loader exceptions (including subclasses) that mean the value does not exist. They are
             cached like None and re-raised.
         early: How eagerly a value is refreshed before it expires, to prevent a stampede (XFetch). Slower
@@ -57,7 +57,7 @@ class Policy:
     ttl_ms: int
     stale_ms: int = 0
     absent_ttl_ms: int = 0
-    left_out_ms: int = 0
+    omitted_ttl_ms: int = 0
     absent_errors: tuple[type[Exception], ...] = ()
     early: float = EARLY_DEFAULT
     ahead_ms: int = 0
@@ -82,52 +82,56 @@ class Policy:
         if callable(ttl):
             raise UsageError("cached() requires a ttl, such as @cache.cached(ttl=60)")
         ttl_ms = milliseconds(ttl, "ttl")
-        ahead_ms = milliseconds(refresh_ahead, "refresh_ahead", zero=True)
+        ahead_ms = milliseconds(refresh_ahead, "refresh_ahead", allow_zero=True)
         if ahead_ms >= ttl_ms:
             raise UsageError("refresh_ahead must be shorter than ttl")
         if not (math.isfinite(early) and early >= 0):
             raise UsageError(f"early must be a finite number of at least 0, got {early}")
-        absent_ttl_ms = None if absent_ttl is None else milliseconds(absent_ttl, "absent_ttl", zero=True)
-        given_ms = None if load_timeout is None else milliseconds(load_timeout, "load_timeout")
+        absent_ttl_ms = (
+            None if absent_ttl is None else milliseconds(absent_ttl, "absent_ttl", allow_zero=True)
+        )
+        explicit_timeout_ms = None if load_timeout is None else milliseconds(load_timeout, "load_timeout")
         return cls(
             ttl_ms=ttl_ms,
-            stale_ms=milliseconds(stale, "stale", zero=True),
+            stale_ms=milliseconds(stale, "stale", allow_zero=True),
             absent_ttl_ms=ttl_ms if absent_ttl_ms is None else absent_ttl_ms,
-            left_out_ms=absent_ttl_ms or 0,
-            absent_errors=_classes(absent_errors),
+            omitted_ttl_ms=absent_ttl_ms or 0,
+            absent_errors=_exception_classes(absent_errors),
             early=early,
             ahead_ms=ahead_ms,
-            load_timeout_ms=given_ms or round(LOAD_TIMEOUT_DEFAULT_S * 1_000),
-            cancel_after_ms=None if given_ms is None else 2 * given_ms,
+            load_timeout_ms=explicit_timeout_ms or round(LOAD_TIMEOUT_DEFAULT_S * 1_000),
+            cancel_after_ms=None if explicit_timeout_ms is None else 2 * explicit_timeout_ms,
             keep=keep,
         )
 
     def fresh_ms(self, value: Any) -> int:
         """Return how long ``value`` stays fresh, or 0 if it should not be cached."""
-        kept = True if self.keep is None else self.keep(value)
-        if isinstance(kept, bool):
-            return self.ttl_ms if kept else 0
-        return milliseconds(kept, "the return value of keep", zero=True)
+        decision = True if self.keep is None else self.keep(value)
+        if isinstance(decision, bool):
+            return self.ttl_ms if decision else 0
+        return milliseconds(decision, "the return value of keep", allow_zero=True)
 
-    def wants_refresh(self, entry: Entry, now_ms: int, random_share: float) -> bool:
+    def wants_refresh(self, entry: Entry, now_ms: int, random_fraction: float) -> bool:
         """Return whether this caller should refresh a value that is still usable.
 
         Args:
             entry: The cached value.
             now_ms: The Unix time.
-            random_share: A new random number between 0 and 1 for each call.
+            random_fraction: A new random number between 0 and 1 for each call.
 
         Source: Vattani, Chierichetti, Lowenstein, "Optimal Probabilistic Cache Stampede Prevention".
         """
-        left_ms = entry.fresh_until_ms - now_ms
-        if left_ms <= self.ahead_ms:
+        remaining_ms = entry.fresh_until_ms - now_ms
+        if remaining_ms <= self.ahead_ms:
             return True
-        reach_ms = self.early * entry.cost_us / 1_000
+        window_ms = self.early * entry.cost_us / 1_000
         # Far from expiry, no random number can trigger a refresh, so most reads skip the logarithm.
-        return left_ms < reach_ms * _LOG_MAX and left_ms <= reach_ms * -math.log(1.0 - random_share)
+        return remaining_ms < window_ms * _LOG_MAX and remaining_ms <= window_ms * -math.log(
+            1.0 - random_fraction
+        )
 
 
-def _classes(errors: type[Exception] | Iterable[type[Exception]]) -> tuple[type[Exception], ...]:
+def _exception_classes(errors: type[Exception] | Iterable[type[Exception]]) -> tuple[type[Exception], ...]:
     """Normalize one or more exception classes to a tuple. Raises UsageError for anything else."""
     given = errors if isinstance(errors, Iterable) and not isinstance(errors, (str, type)) else (errors,)
     classes: tuple[Any, ...] = tuple(given)

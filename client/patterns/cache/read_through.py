@@ -18,15 +18,15 @@ from typing import Any, Final, TypedDict
 from pycluster.client.errors import ClusterError
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.cache.counts import Counts
-from pycluster.client.patterns.cache.failures import NOTHING, describe, kept
-from pycluster.client.patterns.cache.load_locks import DEAD_MS, Claim, LoadLocks
-from pycluster.client.patterns.cache.lookup import Lookup, Result, Seen, Wanted
+from pycluster.client.patterns.cache.failures import NO_RESULT, encode_absent_error, encode_failure
+from pycluster.client.patterns.cache.load_locks import HOLDER_TIMEOUT_MS, Claim, LoadLocks
+from pycluster.client.patterns.cache.lookup import CacheRequest, Lookup, ReadResult, Result
 from pycluster.client.patterns.cache.shared_reads import SharedReads
-from pycluster.client.patterns.cache.single_flight import Event, Flight, Flights, Landed
+from pycluster.client.patterns.cache.single_flight import Event, Flight, Flights, LoadOutcome
 from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError, SerializationError
 from pycluster.client.patterns.steps.steps import InBackground, Load, Steps, WaitFor
 from pycluster.client.patterns.values.envelope import ERROR, SHAPED, Entry, LoadLock
-from pycluster.client.patterns.values.values import Sealed, Values
+from pycluster.client.patterns.values.values import EncodedValue, ValueCodec
 from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.runtime import clock
 
@@ -36,14 +36,14 @@ BLOCKED_MAX: Final = 8
 """Maximum number of connections that may block waiting for other processes."""
 
 
-class Patience(TypedDict):
+class WaitLimits(TypedDict):
     """Limits on how callers wait for other processes."""
 
     wait_slice_s: float
     blocked_max: int
 
 
-def patience(options: ClientOptions) -> Patience:
+def wait_limits(options: ClientOptions) -> WaitLimits:
     """Derive wait limits that leave connections for other commands and stay within the command timeout."""
     return {
         "wait_slice_s": min(1.0, options.timeout_s / 2),
@@ -67,7 +67,7 @@ class ReadThrough(Lookup):
 
     def __init__(
         self,
-        values: Values,
+        values: ValueCodec,
         breaker: CircuitBreaker,
         event: Callable[[], Event],
         *,
@@ -80,18 +80,18 @@ class ReadThrough(Lookup):
         super().__init__(values, breaker, now_ms, monotonic_ms)
         self.flights, self.counts = Flights(event), Counts()
         self._shared_reads = SharedReads(event)
-        self._random_share = random_share
+        self._random_fraction = random_share
         self.load_locks = LoadLocks(wait_slice_s, blocked_max, random_share, now_ms)
         _caches.add(self)
 
     def reset_after_fork(self) -> None:
         """Discard the parent's in-progress loads in a forked child."""
         self.flights.forget()
-        self._shared_reads.forget()
-        self.grants.forget()
+        self._shared_reads.reset()
+        self.grants.reset()
         self.load_locks.reset_after_fork()
 
-    def fetch(self, wanted: Wanted) -> Steps[Any]:
+    def fetch(self, request: CacheRequest) -> Steps[Any]:
         """Return the value from the cache, or from the loader on a miss.
 
         Raises:
@@ -99,105 +99,107 @@ class ReadThrough(Lookup):
             SerializationError: the loaded value cannot be serialized.
             Exception: any exception that the loader raises.
         """
-        name = f"{wanted.key} {wanted.tags.names}" if wanted.tags.names else wanted.key
+        name = f"{request.key} {request.tags.names}" if request.tags.names else request.key
         # Request a lock only if there is no in-progress load to join.
-        seen = yield from self._shared_reads.look(
-            name, lambda: self._seen(wanted, wanted.key not in self.flights)
+        seen = yield from self._shared_reads.read(
+            name, lambda: self._try_read(request, request.key not in self.flights)
         )
         counts = self.counts
         if seen is not None and seen.entry is not None:
-            result = self.result(seen.entry, wanted)
+            result = self.result(seen.entry, request)
             if result is not None:
                 counts.hits += 1
-                if self.is_due(seen.entry, wanted):
-                    result = (yield from self._refresh(wanted, seen)) or result
+                if self.should_refresh(seen.entry, request):
+                    result = (yield from self._refresh(request, seen)) or result
                 return result.get()
-            seen = Seen(seen.raw)
+            seen = ReadResult(seen.raw)
         if seen is None:
             counts.without += 1
         else:
             counts.misses += 1
         try:
-            return (yield from self._load(wanted, seen))
+            return (yield from self._load(request, seen))
         finally:
             if seen is not None and seen.is_granted and seen.raw is not None:
                 self.grants.withdraw(seen.raw)
 
     # Loading a missing value.
 
-    def _load(self, wanted: Wanted, seen: Seen | None) -> Steps[Any]:
+    def _load(self, request: CacheRequest, seen: ReadResult | None) -> Steps[Any]:
         """Return the value, either as the single-flight leader or by waiting for this process's leader."""
-        patience_ms = 2 * wanted.policy.load_timeout_ms
-        began_after_us = False
+        timeout_ms = 2 * request.policy.load_timeout_ms
+        started_after_call = False
         while True:
-            flight, leading = self.flights.join(wanted.key)
-            if leading:
-                landed = None
+            flight, is_leader = self.flights.join(request.key)
+            if is_leader:
+                outcome = None
                 try:
-                    result, landed = yield from self._lead(wanted, seen, flight)
+                    result, outcome = yield from self._lead(request, seen, flight)
                 except Exception as exc:
-                    landed = Landed(error=exc)
+                    outcome = LoadOutcome(error=exc)
                     raise
                 finally:
-                    self.flights.land(wanted.key, flight, landed)
+                    self.flights.complete(request.key, flight, outcome)
                 return result.get()
-            looks = flight.looks
-            if not (yield WaitFor(flight.ended, patience_ms)):
-                raise LoadTimeoutError(wanted.key, patience_ms / 1_000)
-            landed = flight.landed
+            check_count = flight.check_count
+            if not (yield WaitFor(flight.done, timeout_ms)):
+                raise LoadTimeoutError(request.key, timeout_ms / 1_000)
+            outcome = flight.outcome
             # The leader's value may predate a write that completed before this call started.
-            recent = landed is not None and not landed.overtaken and looks < flight.looks
-            if landed is not None and landed.error is not None and not landed.together:
-                raise landed.error
-            if landed is not None and landed.entry is not None and (recent or began_after_us):
-                shared = self.result(landed.entry, wanted)
+            recent = outcome is not None and not outcome.invalidated and check_count < flight.check_count
+            if outcome is not None and outcome.error is not None and not outcome.batch_keys:
+                raise outcome.error
+            if outcome is not None and outcome.entry is not None and (recent or started_after_call):
+                shared = self.result(outcome.entry, request)
                 if shared is not None:
                     return shared.get()
-            began_after_us = True
-            seen = yield from self._seen(wanted)
+            started_after_call = True
+            seen = yield from self._try_read(request)
             if seen is not None and seen.entry is not None:
-                found = self.result(seen.entry, wanted)
+                found = self.result(seen.entry, request)
                 if found is not None:
                     return found.get()
-                seen = Seen(seen.raw)
+                seen = ReadResult(seen.raw)
 
-    def _lead(self, wanted: Wanted, seen: Seen | None, flight: Flight) -> Steps[tuple[Result, Landed]]:
+    def _lead(
+        self, request: CacheRequest, seen: ReadResult | None, flight: Flight
+    ) -> Steps[tuple[Result, LoadOutcome]]:
         """Get the value for all callers in this process: wait for another process's load, or load it here."""
-        new = self.load_locks.new(wanted.key)
-        until_ms = self.monotonic_ms() + 2 * wanted.policy.load_timeout_ms
+        new = self.load_locks.new(request.key)
+        until_ms = self.monotonic_ms() + 2 * request.policy.load_timeout_ms
         while seen is not None:
             if seen.entry is not None:
-                result = self.result(seen.entry, wanted)
+                result = self.result(seen.entry, request)
                 if result is not None:
-                    return result, Landed(seen.entry)
-                seen = Seen(seen.raw)
+                    return result, LoadOutcome(seen.entry)
+                seen = ReadResult(seen.raw)
             granted = None if seen.load_lock is None else self.grants.take(seen.raw, new)
             claim = granted or new
             wait_ms = 0 if granted else (yield from self._wait_ms(claim, seen, until_ms))
             if not wait_ms:
                 try:
                     if (yield from self._claim(claim, seen)):
-                        return (yield from self._load_and_store(wanted, claim, flight))
+                        return (yield from self._load_and_store(request, claim, flight))
                 except GeneratorExit:
                     raise
                 except BaseException as exc:
-                    yield from self._give_up(claim, describe(exc))
+                    yield from self._release(claim, encode_failure(exc))
                     raise
             elif seen.load_lock is not None:
-                heard = yield from self._wait_for(wanted.key, seen.load_lock, wait_ms)
-                if isinstance(heard, LoadFailedError):
+                notified = yield from self._wait_for(request.key, seen.load_lock, wait_ms)
+                if isinstance(notified, LoadFailedError):
                     break  # load without the lock: taking turns would delay every caller's failure
-                if isinstance(heard, Exception):
-                    raise heard
-                if heard is not None and (result := self.result(heard, wanted)) is not None:
-                    return result, Landed(
-                        heard, overtaken=True
+                if isinstance(notified, Exception):
+                    raise notified
+                if notified is not None and (result := self.result(notified, request)) is not None:
+                    return result, LoadOutcome(
+                        notified, invalidated=True
                     )  # callers that joined later may need a newer value
-            flight.looks += 1
-            seen = yield from self._seen(wanted)
-        return (yield from self._load_and_store(wanted, None, flight))
+            flight.check_count += 1
+            seen = yield from self._try_read(request)
+        return (yield from self._load_and_store(request, None, flight))
 
-    def _wait_ms(self, claim: Claim, seen: Seen, until_ms: int) -> Steps[int]:
+    def _wait_ms(self, claim: Claim, seen: ReadResult, until_ms: int) -> Steps[int]:
         """Return the maximum time to wait before reading the key again.
 
         Return 0 if the caller should load now: no other process is loading, the lock's holder is dead, or the
@@ -208,13 +210,13 @@ class ReadThrough(Lookup):
         if self.monotonic_ms() >= until_ms:
             return 0
         try:
-            life_ms = yield from self.load_locks.life_ms(claim.key, seen.load_lock)
+            life_ms = yield from self.load_locks.lease_ms(claim.key, seen.load_lock)
         except ClusterError as exc:
-            self.survive(exc, claim.key)
-            life_ms = DEAD_MS
+            self.tolerate(exc, claim.key)
+            life_ms = HOLDER_TIMEOUT_MS
         return max(0, min(life_ms, until_ms - self.monotonic_ms()))
 
-    def _claim(self, claim: Claim, seen: Seen) -> Steps[bool]:
+    def _claim(self, claim: Claim, seen: ReadResult) -> Steps[bool]:
         """Store the load lock in place of ``seen``. Return False if the key has changed in the meantime."""
         # granted by the read, or stored by an attempt whose reply was lost
         if seen.raw is not None and claim.is_ours(seen.raw):
@@ -223,7 +225,7 @@ class ReadThrough(Lookup):
         try:
             return (yield from self.load_locks.claim(claim, seen.raw, join=seen.load_lock is not None))
         except ClusterError as exc:
-            self.survive(exc, claim.key)
+            self.tolerate(exc, claim.key)
             return True  # the cluster is unavailable, so load without coordination
 
     def _wait_for(self, key: str, load_lock: LoadLock, wait_ms: int) -> Steps[Entry | Exception | None]:
@@ -231,63 +233,63 @@ class ReadThrough(Lookup):
         try:
             return (yield from self.load_locks.wait(key, load_lock, wait_ms))
         except ClusterError as exc:
-            self.survive(exc, key)
+            self.tolerate(exc, key)
             return None
 
     # Loading and storing.
 
     def _load_and_store(
-        self, wanted: Wanted, claim: Claim | None, flight: Flight
-    ) -> Steps[tuple[Result, Landed]]:
+        self, request: CacheRequest, claim: Claim | None, flight: Flight
+    ) -> Steps[tuple[Result, LoadOutcome]]:
         """Call the loader and replace the claim with its value. If ``claim`` is None, the value is not
         stored.
         """
-        policy, tags = wanted.policy, b""
-        if claim is not None and wanted.tags.names:
+        policy, tags = request.policy, b""
+        if claim is not None and request.tags.names:
             try:
-                tags = yield from wanted.tags.ensured(policy.ttl_ms + policy.stale_ms)
+                tags = yield from request.tags.ensure_versions(policy.ttl_ms + policy.stale_ms)
             except ClusterError as exc:
-                self.survive(exc, wanted.key)
+                self.tolerate(exc, request.key)
                 claim = None
         started_us = clock.monotonic_us()
         result, value, flags = Result(), None, 0
         try:
             renewal = None if claim is None else self.load_locks.renewal(claim, policy.load_timeout_ms)
-            value = yield Load(wanted.key, policy.cancel_after_ms, renewal)
+            value = yield Load(request.key, policy.cancel_after_ms, renewal)
             result = Result(value)
         except policy.absent_errors as exc:
-            result, value, flags = Result(error=exc), kept(exc, policy.absent_errors), ERROR
+            result, value, flags = Result(error=exc), encode_absent_error(exc, policy.absent_errors), ERROR
             if value is None:
                 if claim is not None:
-                    yield from self._give_up(claim, describe(exc))
-                return result, Landed(error=exc)
-        sealed, fresh_ms = self.sealed(wanted, value, started_us, tags, flags)
-        flight.looks += 1
+                    yield from self._release(claim, encode_failure(exc))
+                return result, LoadOutcome(error=exc)
+        encode, fresh_ms = self.encode(request, value, started_us, tags, flags)
+        flight.check_count += 1
         if claim is None:
-            return result, Landed(sealed.entry)
+            return result, LoadOutcome(encode.entry)
         if not fresh_ms:  # cache neither this value nor the old one, but pass this one to the waiters
-            yield from self._give_up(claim, NOTHING if sealed.parts else sealed.head)
-            return result, Landed(sealed.entry)
-        stored = yield from self._store(wanted, claim, sealed, fresh_ms + policy.stale_ms)
-        return result, Landed(sealed.entry, overtaken=not stored)
+            yield from self._release(claim, NO_RESULT if encode.parts else encode.head)
+            return result, LoadOutcome(encode.entry)
+        stored = yield from self._store(request, claim, encode, fresh_ms + policy.stale_ms)
+        return result, LoadOutcome(encode.entry, invalidated=not stored)
 
-    def sealed(
-        self, wanted: Wanted, value: Any, started_us: int, tags: bytes, flags: int = 0
-    ) -> tuple[Sealed, int]:
+    def encode(
+        self, request: CacheRequest, value: Any, started_us: int, tags: bytes, flags: int = 0
+    ) -> tuple[EncodedValue, int]:
         """Encode a loaded value. Return it with its freshness period, which is 0 if it should not be
         cached.
         """
-        policy = wanted.policy
+        policy = request.policy
         fresh_ms = policy.absent_ttl_ms if value is None or flags else policy.fresh_ms(value)
-        plain, odd = value, None
-        if not flags and (shape := wanted.shaping()) is not None:
+        plain, shape_error = value, None
+        if not flags and (shape := request.get_shape()) is not None:
             try:
-                plain, flags = shape.stored(value), SHAPED
+                plain, flags = shape.encode(value), SHAPED
             except SerializationError as exc:  # the serializer may still support the value natively
-                odd = exc
+                shape_error = exc
         try:
-            sealed = self.values.sealed(
-                wanted.key,
+            encode = self.values.encode(
+                request.key,
                 plain,
                 fresh_until_ms=self._now_ms() + fresh_ms,
                 cost_us=clock.monotonic_us() - started_us,
@@ -296,25 +298,25 @@ class ReadThrough(Lookup):
             )
         except SerializationError as exc:
             hint = "" if flags else ", or annotate the function's exact return type, such as `-> list[User]`"
-            raise odd or SerializationError(value, exc.reason + hint) from None
-        return sealed, fresh_ms
+            raise shape_error or SerializationError(value, exc.reason + hint) from None
+        return encode, fresh_ms
 
-    def _store(self, wanted: Wanted, claim: Claim, sealed: Sealed, ttl_ms: int) -> Steps[bool]:
+    def _store(self, request: CacheRequest, claim: Claim, encode: EncodedValue, ttl_ms: int) -> Steps[bool]:
         """Store the value. Return False if the key was deleted or invalidated during the load."""
         try:
-            yield from self.values.store_parts(sealed, ttl_ms)
+            yield from self.values.store_parts(encode, ttl_ms)
             stored, versions = yield from self.load_locks.replace(
-                claim, sealed.head, ttl_ms, wanted.tags.reading()
+                claim, encode.head, ttl_ms, request.tags.read_commands()
             )
-            return stored and wanted.tags.listed(versions) == sealed.entry.tags
+            return stored and request.tags.encode_versions(versions) == encode.entry.tags
         except ClusterError as exc:
-            self.survive(exc, wanted.key)
+            self.tolerate(exc, request.key)
             return True
 
-    def _give_up(self, claim: Claim, said: bytes) -> Steps[None]:
+    def _release(self, claim: Claim, message: bytes) -> Steps[None]:
         """Release the load lock and notify the waiters."""
         try:
-            yield from self.load_locks.give_up(claim, said)
+            yield from self.load_locks.release(claim, message)
         except ClusterError as exc:
             log.warning(
                 "failed to release the load lock of %s; other callers may wait a few seconds: %s",
@@ -324,38 +326,40 @@ class ReadThrough(Lookup):
 
     # Refreshing a value that is still usable.
 
-    def is_due(self, entry: Entry, wanted: Wanted) -> bool:
+    def should_refresh(self, entry: Entry, request: CacheRequest) -> bool:
         """Return whether this caller should refresh the value."""
-        return wanted.policy.wants_refresh(entry, self._now_ms(), self._random_share())
+        return request.policy.wants_refresh(entry, self._now_ms(), self._random_fraction())
 
-    def _refresh(self, wanted: Wanted, seen: Seen) -> Steps[Result | None]:
+    def _refresh(self, request: CacheRequest, seen: ReadResult) -> Steps[Result | None]:
         """Refresh a value. Return None if the caller should use the old value."""
-        if wanted.key in self.flights:
+        if request.key in self.flights:
             return None
-        if (yield InBackground(lambda: self._reload(wanted, seen))):
+        if (yield InBackground(lambda: self._reload(request, seen))):
             return None
-        return (yield from self._reload(wanted, seen))
+        return (yield from self._reload(request, seen))
 
-    def _reload(self, wanted: Wanted, seen: Seen) -> Steps[Result | None]:
-        flight, leading = self.flights.join(wanted.key)
-        if not leading:
+    def _reload(self, request: CacheRequest, seen: ReadResult) -> Steps[Result | None]:
+        flight, is_leader = self.flights.join(request.key)
+        if not is_leader:
             return None
-        landed = None
+        outcome = None
         try:
             assert seen.raw is not None
-            claim = yield from self.load_locks.mark(wanted.key, seen.raw, wanted.policy.load_timeout_ms)
+            claim = yield from self.load_locks.mark_fresh(
+                request.key, seen.raw, request.policy.load_timeout_ms
+            )
             if claim is None:
                 return None  # another process is refreshing, or the value was deleted
-            result, landed = yield from self._load_and_store(wanted, claim, flight)
+            result, outcome = yield from self._load_and_store(request, claim, flight)
             return result
         except Exception as exc:
             # The old value remains usable until it expires. It stays marked as fresh for a while, so the
             # loader is not retried immediately.
-            log.warning("failed to refresh %s; serving the cached value: %r", wanted.key, exc)
-            landed = Landed(error=exc)
+            log.warning("failed to refresh %s; serving the cached value: %r", request.key, exc)
+            outcome = LoadOutcome(error=exc)
             return None
         finally:
-            self.flights.land(wanted.key, flight, landed)
+            self.flights.complete(request.key, flight, outcome)
 
 
 _caches: weakref.WeakSet[ReadThrough] = weakref.WeakSet()

@@ -12,24 +12,24 @@ from pycluster.client.patterns.steps.steps import Steps, WaitFor
 
 R = TypeVar("R")
 
-ALONE_MAX: Final = 16
+UNSHARED_READS_MAX: Final = 16
 """Maximum number of concurrent uncoalesced reads of a key. More would mostly wait for connections."""
-PATIENCE_MS: Final = 5_000
+WAIT_TIMEOUT_MS: Final = 5_000
 
-_NOTHING: Final = object()
+_UNSET: Final = object()
 
 
 @attrs.define(eq=False)
-class _Look:
+class _SharedRead:
     """A read shared by several callers.
 
     Attributes:
-        ended: Set when the read finishes.
-        found: The result, unless the read failed.
+        done: Set when the read finishes.
+        result: The result, unless the read failed.
     """
 
-    ended: Event
-    found: Any = _NOTHING
+    done: Event
+    result: Any = _UNSET
 
 
 class SharedReads:
@@ -43,39 +43,39 @@ class SharedReads:
 
     def __init__(self, event: Callable[[], Event]) -> None:
         self._event = event
-        self._alone: dict[str, list[None]] = {}
-        self._shared: dict[str, _Look] = {}
+        self._unshared: dict[str, list[None]] = {}
+        self._shared: dict[str, _SharedRead] = {}
 
-    def look(self, name: str, steps: Callable[[], Steps[R]]) -> Steps[R]:
+    def read(self, name: str, steps: Callable[[], Steps[R]]) -> Steps[R]:
         """Run ``steps``, or reuse the result of an identical read that started after this call."""
-        alone = self._alone.setdefault(name, [])
-        if len(alone) < ALONE_MAX:
-            alone.append(None)
+        unshared = self._unshared.setdefault(name, [])
+        if len(unshared) < UNSHARED_READS_MAX:
+            unshared.append(None)
             try:
                 return (yield from steps())
             finally:
-                alone.pop()
-                if not alone:
-                    self._alone.pop(name, None)
+                unshared.pop()
+                if not unshared:
+                    self._unshared.pop(name, None)
         for is_recent in (
             False,
             True,
         ):  # the first shared read may predate a write that this caller must see
-            mine = _Look(self._event())
-            look = self._shared.setdefault(name, mine)
-            if look is mine:
+            candidate = _SharedRead(self._event())
+            read = self._shared.setdefault(name, candidate)
+            if read is candidate:
                 try:
-                    mine.found = yield from steps()
+                    candidate.result = yield from steps()
                 finally:
                     self._shared.pop(name, None)
-                    mine.ended.set()
-                return mine.found  # type: ignore[no-any-return]
-            yield WaitFor(look.ended, PATIENCE_MS)
-            if is_recent and look.found is not _NOTHING:
-                return look.found  # type: ignore[no-any-return]
+                    candidate.done.set()
+                return candidate.result  # type: ignore[no-any-return]
+            yield WaitFor(read.done, WAIT_TIMEOUT_MS)
+            if is_recent and read.result is not _UNSET:
+                return read.result  # type: ignore[no-any-return]
         return (yield from steps())
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Discard the parent's in-progress reads in a forked child."""
-        self._alone.clear()
+        self._unshared.clear()
         self._shared.clear()

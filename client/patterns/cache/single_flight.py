@@ -18,21 +18,21 @@ class Event(Protocol):
 
 
 @attrs.frozen(eq=False)
-class Landed:
+class LoadOutcome:
     """The outcome of a load, as passed to its waiters.
 
     Attributes:
         entry: The encoded value. Each caller decodes its own copy, as on a cache hit.
         error: The loader's exception, if it failed.
-        overtaken: Whether the key was deleted or its tags invalidated during the load. If so, the value is
+        invalidated: Whether the key was deleted or its tags invalidated during the load. If so, the value is
             too old for callers that arrived afterwards.
-        together: All keys of a failed batch load. The error does not apply to any single key on its own.
+        batch_keys: All keys of a failed batch load. The error does not apply to any single key on its own.
     """
 
     entry: Entry | None = None
     error: Exception | None = None
-    overtaken: bool = False
-    together: frozenset[str] = frozenset()
+    invalidated: bool = False
+    batch_keys: frozenset[str] = frozenset()
 
 
 @attrs.define(eq=False)
@@ -40,15 +40,15 @@ class Flight:
     """A load in progress.
 
     Attributes:
-        ended: Set when the load finishes.
-        looks: How many times the leader has started checking that its value is still current. A check is
+        done: Set when the load finishes.
+        check_count: How many times the leader has started checking that its value is still current. A check is
             valid only for callers that joined before it started.
-        landed: The outcome, or None if the leader was cancelled and another caller must load.
+        outcome: The outcome, or None if the leader was cancelled and another caller must load.
     """
 
-    ended: Any
-    looks: int = 0
-    landed: Landed | None = None
+    done: Any
+    check_count: int = 0
+    outcome: LoadOutcome | None = None
 
 
 class Flights:
@@ -67,18 +67,18 @@ class Flights:
     def join(self, key: str) -> tuple[Flight, bool]:
         """Join or start the load of ``key``. Return the flight and whether the caller is its leader.
 
-        The leader must perform the load and call :meth:`land`.
+        The leader must perform the load and call :meth:`complete`.
         """
-        mine = Flight(self._event())
-        flight = self._flights.setdefault(key, mine)
-        return flight, flight is mine
+        candidate = Flight(self._event())
+        flight = self._flights.setdefault(key, candidate)
+        return flight, flight is candidate
 
-    def land(self, key: str, flight: Flight, landed: Landed | None) -> None:
+    def complete(self, key: str, flight: Flight, outcome: LoadOutcome | None) -> None:
         """Complete a load and wake its waiters."""
-        flight.landed = landed
+        flight.outcome = outcome
         if self._flights.get(key) is flight:
             self._flights.pop(key, None)
-        flight.ended.set()
+        flight.done.set()
 
     def forget(self, key: str | None = None) -> None:
         """Make later callers start a new load, because the current one may return stale data.

@@ -10,9 +10,9 @@ import attrs
 from pycluster.client.patterns.cache.single_flight import Flights
 from pycluster.client.patterns.cache.tags import Tags, tags_of
 from pycluster.client.patterns.steps.durations import Duration, milliseconds
-from pycluster.client.patterns.steps.steps import Ask, AskAll, Steps, read, write
-from pycluster.client.patterns.values.envelope import ERROR, Entry, open_envelope
-from pycluster.client.patterns.values.values import Values
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read, write
+from pycluster.client.patterns.values.envelope import ERROR, Entry, parse_envelope
+from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.runtime import clock
 
 
@@ -27,33 +27,35 @@ class Store:
     """
 
     prefix: str
-    values: Values
+    values: ValueCodec
     flights: Flights
 
     def get(self, key: str, default: Any) -> Steps[Any]:
         """Return the cached value or ``default``. Raises UnreadableValueError."""
-        raw = yield Ask(read("GET", self.prefix + key))
+        raw = yield Send(read("GET", self.prefix + key))
         if raw is None:
             return default
-        found = open_envelope(raw)
+        found = parse_envelope(raw)
         if not isinstance(found, Entry) or found.flags & ERROR:
             return default
         if found.tags:
             tags = tags_of(self.prefix, found)
-            if tags.listed((yield AskAll(tags.reading()))) != found.tags:
+            if tags.encode_versions((yield SendAll(tags.read_commands()))) != found.tags:
                 return default
-        whole = yield from self.values.gathered(self.prefix + key, found)
-        return default if whole is None else self.values.decoded(whole)
+        complete = yield from self.values.reassemble(self.prefix + key, found)
+        return default if complete is None else self.values.decode(complete)
 
     def set(self, key: str, value: Any, ttl: Duration, tags: Iterable[str]) -> Steps[None]:
         """Store a value. Raises SerializationError."""
         ttl_ms = milliseconds(ttl, "ttl")
-        listed = yield from Tags.of(self.prefix, tags).ensured(ttl_ms)
+        tag_versions = yield from Tags.of(self.prefix, tags).ensure_versions(ttl_ms)
         full_key = self.prefix + key
-        sealed = self.values.sealed(full_key, value, fresh_until_ms=clock.unix_ms() + ttl_ms, tags=listed)
-        yield from self.values.store_parts(sealed, ttl_ms)
+        encoded = self.values.encode(
+            full_key, value, fresh_until_ms=clock.unix_ms() + ttl_ms, tags=tag_versions
+        )
+        yield from self.values.store_parts(encoded, ttl_ms)
         self.flights.forget(full_key)
-        yield Ask(write("SET", full_key, sealed.head, "PX", ttl_ms, repeatable=True))
+        yield Send(write("SET", full_key, encoded.head, "PX", ttl_ms, repeatable=True))
         self.flights.forget(full_key)
 
     def delete(self, keys: Sequence[str]) -> Steps[int]:
@@ -64,7 +66,7 @@ class Store:
         """Delete keys that already include the prefix."""
         deleted = 0
         # A retry after a lost reply may undercount, but leaving a key undeleted would be worse.
-        for reply in (yield AskAll([write("UNLINK", key, repeatable=True) for key in full_keys])):
+        for reply in (yield SendAll([write("UNLINK", key, repeatable=True) for key in full_keys])):
             if isinstance(reply, Exception):
                 raise reply
             deleted += reply
@@ -74,5 +76,5 @@ class Store:
 
     def invalidate(self, names: Sequence[str]) -> Steps[None]:
         """Invalidate all values that have any of these tags."""
-        yield from Tags.of(self.prefix, names).invalidated()
+        yield from Tags.of(self.prefix, names).invalidate()
         self.flights.forget()

@@ -14,7 +14,7 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.steps.steps import AskAll, Steps, read, write
+from pycluster.client.patterns.steps.steps import SendAll, Steps, read, write
 from pycluster.client.patterns.values.envelope import Entry
 from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
@@ -57,11 +57,11 @@ class Tags:
         """The keys that hold the tag versions."""
         return [f"{self.prefix}tag:{name}" for name in self.names]
 
-    def reading(self) -> list[Request[Any]]:
-        """Return the commands that read the tag versions. Pass their replies to :meth:`listed`."""
+    def read_commands(self) -> list[Request[Any]]:
+        """Return the commands that read the tag versions. Pass their replies to :meth:`encode_versions`."""
         return [read("GET", key) for key in self.keys]
 
-    def listed(self, versions: Sequence[Any]) -> bytes | None:
+    def encode_versions(self, versions: Sequence[Any]) -> bytes | None:
         """Encode the tag versions as a valid value stores them. Return None if a tag has no version (no value
         is valid).
         """
@@ -74,7 +74,7 @@ class Tags:
             lines.append(version + name.encode("utf-8", "surrogateescape") + b"\n")
         return b"".join(lines)
 
-    def ensured(self, ttl_ms: int) -> Steps[bytes]:
+    def ensure_versions(self, ttl_ms: int) -> Steps[bytes]:
         """Create any missing tag versions, and return the encoded versions for a value with a TTL of
         ``ttl_ms``.
 
@@ -94,14 +94,14 @@ class Tags:
                 write("PEXPIREAT", key, end_ms, "GT", repeatable=True),
                 read("GET", key),
             ]
-        replies = yield AskAll(requests)
+        replies = yield SendAll(requests)
         # If a tag was invalidated concurrently, use a dummy version so that the value is invalid from the
         # start.
-        return self.listed([reply or b"-" * VERSION_CHARACTERS for reply in replies[2::3]]) or b""
+        return self.encode_versions([reply or b"-" * VERSION_CHARACTERS for reply in replies[2::3]]) or b""
 
-    def invalidated(self) -> Steps[None]:
+    def invalidate(self) -> Steps[None]:
         """Invalidate all values that have any of these tags."""
-        for reply in (yield AskAll([write("UNLINK", key, repeatable=True) for key in self.keys])):
+        for reply in (yield SendAll([write("UNLINK", key, repeatable=True) for key in self.keys])):
             if isinstance(reply, Exception):
                 raise reply
 

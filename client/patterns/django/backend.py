@@ -13,10 +13,10 @@ from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError
-from pycluster.client.patterns.django.clients import CLIENTS, Site
-from pycluster.client.patterns.django.key_pattern import KeyPattern, escaped
+from pycluster.client.patterns.django.clients import CLIENTS, ClientConfig
+from pycluster.client.patterns.django.key_pattern import KeyPattern, escape_glob
 from pycluster.client.patterns.django.plain_values import PlainValues
-from pycluster.client.patterns.steps.outages import AnyCluster, Outage, is_there
+from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.values.parts import is_part
 from pycluster.client.patterns.values.serializers import (
@@ -25,11 +25,11 @@ from pycluster.client.patterns.values.serializers import (
     Codec,
     JsonSerializer,
     Serializer,
-    serializer_of,
+    resolve_serializer,
 )
-from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT, Values
+from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT, ValueCodec
 from pycluster.client.routing.circuit_breaker import is_outage
-from pycluster.client.url import BETWEEN_URLS
+from pycluster.client.url import URL_SEPARATOR
 
 R = TypeVar("R")
 
@@ -38,16 +38,16 @@ SERIALIZERS: Final[Mapping[str, Serializer]] = {
     "msgpack": MSGPACK,
     "pickle": PICKLE,
 }
-BATCH: Final = 1_000
+DELETE_BATCH_SIZE: Final = 1_000
 """Number of keys deleted per batch."""
-_OTHER_NAMES: Final = {
+_OPTION_ALIASES: Final = {
     "PASSWORD": "password",
     "SOCKET_TIMEOUT": "timeout_s",
     "SOCKET_CONNECT_TIMEOUT": "connect_timeout_s",
     "IGNORE_EXCEPTIONS": "ignore_exceptions",
 }
 """Maps django-redis option names to this backend's option names."""
-_FOR_OTHERS: Final = ("MAX_ENTRIES", "CULL_FREQUENCY")
+_IGNORED_OPTIONS: Final = ("MAX_ENTRIES", "CULL_FREQUENCY")
 """Options for other backends. They are ignored, because the server applies its own eviction policy."""
 
 
@@ -56,35 +56,41 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 
     def __init__(self, location: str | list[str], params: dict[str, Any]) -> None:
         super().__init__(params)
-        urls = BETWEEN_URLS.split(location) if isinstance(location, str) else list(location)
-        settings = {_OTHER_NAMES.get(name, name): value for name, value in params.get("OPTIONS", {}).items()}
-        serializer = serializer_of(settings.pop("serializer", "json"), SERIALIZERS)
-        for meant_for_others in _FOR_OTHERS:
-            settings.pop(meant_for_others, None)
+        urls = URL_SEPARATOR.split(location) if isinstance(location, str) else list(location)
+        settings = {
+            _OPTION_ALIASES.get(name, name): value for name, value in params.get("OPTIONS", {}).items()
+        }
+        serializer = resolve_serializer(settings.pop("serializer", "json"), SERIALIZERS)
+        for option in _IGNORED_OPTIONS:
+            settings.pop(option, None)
         compress_above = settings.pop("compress_above", COMPRESS_ABOVE_DEFAULT)
-        ignored = settings.pop("ignore_exceptions", None)
-        self._ignores = getattr(site, "DJANGO_REDIS_IGNORE_EXCEPTIONS", False) if ignored is None else ignored
-        self._values = PlainValues(Values(Codec(serializer), compress_above))
-        self._site = Site(urls, settings)
+        ignore_exceptions = settings.pop("ignore_exceptions", None)
+        self._ignore_exceptions = (
+            getattr(site, "DJANGO_REDIS_IGNORE_EXCEPTIONS", False)
+            if ignore_exceptions is None
+            else ignore_exceptions
+        )
+        self._values = PlainValues(ValueCodec(Codec(serializer), compress_above))
+        self._config = ClientConfig(urls, settings)
 
-    def _run(self, key: str, steps: Steps[R], without: R) -> R:
-        """Run ``steps``. Return ``without`` if the cluster is unavailable and ``ignore_exceptions`` is
+    def _run(self, key: str, steps: Steps[R], fallback: R) -> R:
+        """Run ``steps``. Return ``fallback`` if the cluster is unavailable and ``ignore_exceptions`` is
         set.
         """
-        shell = CLIENTS.blocking(self._site)
-        return shell.run(self._surviving(shell.client, key, steps, without))
+        driver = CLIENTS.blocking(self._config)
+        return driver.run(self._with_fallback(driver.client, key, steps, fallback))
 
-    async def _arun(self, key: str, steps: Steps[R], without: R) -> R:
-        shell = CLIENTS.awaited(self._site)
-        return await shell.run(self._surviving(shell.client, key, steps, without))
+    async def _arun(self, key: str, steps: Steps[R], fallback: R) -> R:
+        driver = CLIENTS.for_running_loop(self._config)
+        return await driver.run(self._with_fallback(driver.client, key, steps, fallback))
 
-    def _surviving(self, client: AnyCluster, key: str, steps: Steps[R], without: R) -> Steps[R]:
-        if not self._ignores:
+    def _with_fallback(self, client: AnyCluster, key: str, steps: Steps[R], fallback: R) -> Steps[R]:
+        if not self._ignore_exceptions:
             return steps
-        return Outage.of(client, "allow").survive(key, steps, lambda _: without)
+        return OutagePolicy.of(client, "allow").run_with_fallback(key, steps, lambda _: fallback)
 
     @contextmanager
-    def _ignoring(self) -> Iterator[None]:
+    def _suppress_outages(self) -> Iterator[None]:
         """Suppress outage errors if ``ignore_exceptions`` is set.
 
         For commands sent to all nodes, which wait for an unavailable node.
@@ -92,7 +98,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         try:
             yield
         except ClusterError as exc:
-            if not (self._ignores and is_outage(exc)):
+            if not (self._ignore_exceptions and is_outage(exc)):
                 raise
 
     def _ttl_ms(self, timeout: Any) -> int | None:
@@ -114,34 +120,36 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 
     @property
     def _client(self) -> Cluster[Any]:
-        return CLIENTS.blocking(self._site).client
+        return CLIENTS.blocking(self._config).client
 
     @property
     def _aclient(self) -> AsyncCluster[Any]:
-        return CLIENTS.awaited(self._site).client
+        return CLIENTS.for_running_loop(self._config).client
 
     def _pattern(self, pattern: str, version: int | None) -> str:
         mark = "\0"
-        return escaped(self.make_key(mark, version=version)).replace(mark, pattern)
+        return escape_glob(self.make_key(mark, version=version)).replace(mark, pattern)
 
     def _scan(self, pattern: str, itersize: int | None, type: str | None = None) -> Iterator[bytes | str]:
         """Yield the keys that match ``pattern``. With ``ignore_exceptions``, yield nothing during an
         outage.
         """
-        shell = CLIENTS.blocking(self._site)
-        if self._ignores and not shell.run(is_there(shell.client.breaker, pattern)):
+        driver = CLIENTS.blocking(self._config)
+        if self._ignore_exceptions and not driver.run(is_available(driver.client.breaker, pattern)):
             return
-        with self._ignoring():
-            yield from shell.client.scan_iter(pattern, count=itersize or BATCH, type=type)
+        with self._suppress_outages():
+            yield from driver.client.scan_iter(pattern, count=itersize or DELETE_BATCH_SIZE, type=type)
 
     async def _ascan(
         self, pattern: str, itersize: int | None, type: str | None = None
     ) -> AsyncIterator[bytes | str]:
-        shell = CLIENTS.awaited(self._site)
-        if self._ignores and not await shell.run(is_there(shell.client.breaker, pattern)):
+        driver = CLIENTS.for_running_loop(self._config)
+        if self._ignore_exceptions and not await driver.run(is_available(driver.client.breaker, pattern)):
             return
-        with self._ignoring():
-            async for name in shell.client.scan_iter(pattern, count=itersize or BATCH, type=type):
+        with self._suppress_outages():
+            async for name in driver.client.scan_iter(
+                pattern, count=itersize or DELETE_BATCH_SIZE, type=type
+            ):
                 yield name
 
     def _delete_matching(
@@ -149,14 +157,14 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     ) -> int:
         pattern = KeyPattern(pattern) if isinstance(pattern, str) else pattern
         deleted, keys = 0, []
-        with self._ignoring():
+        with self._suppress_outages():
             for key in self._scan(pattern.glob, itersize, type):
                 if pattern.matches(key):
                     keys.append(key)
-                if len(keys) == BATCH:
-                    deleted += _count(self._client.unlink(*keys), keys)
+                if len(keys) == DELETE_BATCH_SIZE:
+                    deleted += _count_values(self._client.unlink(*keys), keys)
                     keys = []
-            deleted += _count(self._client.unlink(*keys), keys) if keys else 0
+            deleted += _count_values(self._client.unlink(*keys), keys) if keys else 0
         return deleted
 
     async def _adelete_matching(
@@ -164,17 +172,17 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     ) -> int:
         pattern = KeyPattern(pattern) if isinstance(pattern, str) else pattern
         deleted, keys = 0, []
-        with self._ignoring():
+        with self._suppress_outages():
             async for key in self._ascan(pattern.glob, itersize, type):
                 if pattern.matches(key):
                     keys.append(key)
-                if len(keys) == BATCH:
-                    deleted += _count(await self._aclient.unlink(*keys), keys)
+                if len(keys) == DELETE_BATCH_SIZE:
+                    deleted += _count_values(await self._aclient.unlink(*keys), keys)
                     keys = []
-            deleted += _count(await self._aclient.unlink(*keys), keys) if keys else 0
+            deleted += _count_values(await self._aclient.unlink(*keys), keys) if keys else 0
         return deleted
 
 
-def _count(deleted: int, keys: list[Any]) -> int:
+def _count_values(deleted: int, keys: list[Any]) -> int:
     """Return the number of deleted values, not counting the extra part keys of large values."""
     return max(0, deleted - sum(map(is_part, keys)))

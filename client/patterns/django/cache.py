@@ -32,13 +32,15 @@ class ClusterCache(Backend):
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
         # Report success during an outage. Otherwise the session backend would try thousands of other keys.
-        return self._run(name, self._values.set(name, value, self._ttl_ms(timeout), only="NX"), True)
+        return self._run(name, self._values.set(name, value, self._ttl_ms(timeout), condition="NX"), True)
 
     async def aadd(
         self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> bool:
         name = self.make_and_validate_key(key, version=version)
-        return await self._arun(name, self._values.set(name, value, self._ttl_ms(timeout), only="NX"), True)
+        return await self._arun(
+            name, self._values.set(name, value, self._ttl_ms(timeout), condition="NX"), True
+        )
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
         name = self.make_and_validate_key(key, version=version)
@@ -64,7 +66,9 @@ class ClusterCache(Backend):
         """
         name = self.make_and_validate_key(key, version=version)
         return self._run(
-            name, self._values.set(name, value, self._ttl_ms(timeout), only=_only(nx, xx)), False
+            name,
+            self._values.set(name, value, self._ttl_ms(timeout), condition=_set_condition(nx, xx)),
+            False,
         )
 
     async def aset(
@@ -80,7 +84,9 @@ class ClusterCache(Backend):
         """Async version of :meth:`set`."""
         name = self.make_and_validate_key(key, version=version)
         return await self._arun(
-            name, self._values.set(name, value, self._ttl_ms(timeout), only=_only(nx, xx)), False
+            name,
+            self._values.set(name, value, self._ttl_ms(timeout), condition=_set_condition(nx, xx)),
+            False,
         )
 
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
@@ -162,19 +168,19 @@ class ClusterCache(Backend):
         self, search: str = "*", itersize: int | None = None, version: int | None = None
     ) -> Iterator[str]:
         """Like :meth:`keys`, but iterate over the keys incrementally."""
-        before = self.make_key("", version=version)
+        prefix = self.make_key("", version=version)
         for name in self._scan(self._pattern(search, version), itersize):
             if not is_part(name):
-                yield _text(name).removeprefix(before)
+                yield _text(name).removeprefix(prefix)
 
     async def aiter_keys(
         self, search: str = "*", itersize: int | None = None, version: int | None = None
     ) -> AsyncIterator[str]:
         """Async version of :meth:`iter_keys`."""
-        before = self.make_key("", version=version)
+        prefix = self.make_key("", version=version)
         async for name in self._ascan(self._pattern(search, version), itersize):
             if not is_part(name):
-                yield _text(name).removeprefix(before)
+                yield _text(name).removeprefix(prefix)
 
     def delete_pattern(self, pattern: str, version: int | None = None, itersize: int | None = None) -> int:
         """Delete all keys that match a pattern, such as ``"user:7:*"``, and return how many were deleted."""
@@ -220,12 +226,12 @@ class ClusterCache(Backend):
     def pttl(self, key: Any, version: int | None = None) -> int | None:
         """Return a key's TTL in milliseconds, None if it never expires, or 0 if it does not exist."""
         name = self.make_and_validate_key(key, version=version)
-        return self._run(name, self._values.left_ms(name), 0)
+        return self._run(name, self._values.ttl_ms(name), 0)
 
     async def apttl(self, key: Any, version: int | None = None) -> int | None:
         """Async version of :meth:`pttl`."""
         name = self.make_and_validate_key(key, version=version)
-        return await self._arun(name, self._values.left_ms(name), 0)
+        return await self._arun(name, self._values.ttl_ms(name), 0)
 
     def lock(
         self,
@@ -268,12 +274,12 @@ def _text(name: bytes | str) -> str:
     return name if isinstance(name, str) else name.decode("utf-8", "surrogateescape")
 
 
-def _only(nx: bool, xx: bool) -> str:
+def _set_condition(nx: bool, xx: bool) -> str:
     if nx and xx:
         raise UsageError("nx and xx are mutually exclusive")
     return "NX" if nx else "XX" if xx else ""
 
 
-def _seconds(left_ms: int | None) -> int | None:
+def _seconds(remaining_ms: int | None) -> int | None:
     # Round as the TTL command does.
-    return None if left_ms is None else (left_ms + 500) // 1_000
+    return None if remaining_ms is None else (remaining_ms + 500) // 1_000

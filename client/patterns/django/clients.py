@@ -14,12 +14,12 @@ import attrs
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
-from pycluster.client.patterns.steps.async_shell import AsyncShell
-from pycluster.client.patterns.steps.blocking_shell import BlockingShell
+from pycluster.client.patterns.steps.async_shell import AsyncDriver
+from pycluster.client.patterns.steps.blocking_shell import BlockingDriver
 
 
 @attrs.frozen(eq=False, repr=False)  # the settings may contain a password
-class Site:
+class ClientConfig:
     """The location and client settings of a cache.
 
     Attributes:
@@ -34,7 +34,7 @@ class Site:
     name: str = attrs.field(init=False)
 
     @name.default
-    def _text(self) -> str:
+    def _default_name(self) -> str:
         return json.dumps([self.urls, self.settings], sort_keys=True, default=repr)
 
 
@@ -47,37 +47,39 @@ class Clients:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._blocking: dict[str, BlockingShell] = {}
-        self._async: dict[str, dict[asyncio.AbstractEventLoop, AsyncShell]] = {}
+        self._blocking: dict[str, BlockingDriver] = {}
+        self._async: dict[str, dict[asyncio.AbstractEventLoop, AsyncDriver]] = {}
 
-    def blocking(self, site: Site) -> BlockingShell:
+    def blocking(self, config: ClientConfig) -> BlockingDriver:
         """Return the driver of the blocking client that all threads share."""
-        if shell := self._blocking.get(site.name):
-            return shell
+        if driver := self._blocking.get(config.name):
+            return driver
         with self._lock:
-            if site.name not in self._blocking:
-                self._blocking[site.name] = BlockingShell(Cluster.from_url(site.urls, **site.settings))
-            return self._blocking[site.name]
+            if config.name not in self._blocking:
+                self._blocking[config.name] = BlockingDriver(Cluster.from_url(config.urls, **config.settings))
+            return self._blocking[config.name]
 
-    def awaited(self, site: Site) -> AsyncShell:
+    def for_running_loop(self, config: ClientConfig) -> AsyncDriver:
         """Return the driver of the async client for the running event loop."""
         loop = asyncio.get_running_loop()
         with self._lock:
-            shells = self._async.setdefault(site.name, {})
-            shell = shells.get(loop)
-            if shell is None:
-                ended = next((one for one in shells if one.is_closed()), None)
-                made = shells.pop(ended) if ended is not None else None
-                shell = shells[loop] = made or AsyncShell(AsyncCluster.from_url(site.urls, **site.settings))
-            return shell
+            drivers = self._async.setdefault(config.name, {})
+            driver = drivers.get(loop)
+            if driver is None:
+                closed_loop = next((one for one in drivers if one.is_closed()), None)
+                reused = drivers.pop(closed_loop) if closed_loop is not None else None
+                driver = drivers[loop] = reused or AsyncDriver(
+                    AsyncCluster.from_url(config.urls, **config.settings)
+                )
+            return driver
 
     def sweep(self) -> None:
         """Close the connections of event loops that have been closed."""
         with self._lock:
-            for shells in self._async.values():
-                for loop, shell in shells.items():
+            for drivers in self._async.values():
+                for loop, driver in drivers.items():
                     if loop.is_closed():
-                        shell.client.abandon()
+                        driver.client.abandon()
 
 
 CLIENTS: Final = Clients()

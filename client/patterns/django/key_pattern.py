@@ -55,7 +55,7 @@ def key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyPattern
         is_embedded = all(re.fullmatch(template, key, re.DOTALL) for key in keys)
         forms.add(f"{template}(?::part:.*)?" if is_embedded else _rewritten_form(keys))
         samples += keys
-    glob = escaped(commonprefix(samples)) + "*"  # noqa: RUF071  these are keys, not paths
+    glob = escape_glob(commonprefix(samples)) + "*"  # noqa: RUF071  these are keys, not paths
     return KeyPattern(glob, re.compile("|".join(sorted(forms)), re.DOTALL))
 
 
@@ -67,6 +67,6 @@ def _rewritten_form(keys: Sequence[str]) -> str:
     return f"{re.escape(prefix)}.*"
 
 
-def escaped(text: str) -> str:
+def escape_glob(text: str) -> str:
     """Escape glob characters, so that the pattern matches ``text`` literally."""
     return "".join(f"\\{character}" if character in "*?[]^\\" else character for character in text)

@@ -26,18 +26,18 @@ def lock_settings(timeout: float | None, blocking_timeout: float | None, outage:
     }
 
 
-class _Remembered(threading.local):
+class _LocalHold(threading.local):
     """Thread-local record of a lock acquired outside a ``with`` block."""
 
     held: Held | None = None
 
-    def get(self, name: str, done: str) -> Held:
+    def get(self, name: str, action: str) -> Held:
         """Return the lock held by this thread. Raises LockError if there is none."""
         if self.held is None:
-            raise LockError(name, f"is not held by this caller and cannot be {done}")
+            raise LockError(name, f"is not held by this caller and cannot be {action}")
         return self.held
 
-    def is_good(self) -> bool:
+    def is_held(self) -> bool:
         """Return whether this thread still holds the lock."""
         try:
             if self.held is not None:
@@ -54,8 +54,8 @@ def _wait_ms(blocking: bool, blocking_timeout: float | None) -> int | None:
 
 
 def _extended_ms(held: Held, seconds: float, replace_ttl: bool) -> int:
-    left_ms = 0 if replace_ttl else max(0, held.until_ms - clock.monotonic_ms())
-    return left_ms + round(1_000 * seconds)
+    remaining_ms = 0 if replace_ttl else max(0, held.until_ms - clock.monotonic_ms())
+    return remaining_ms + round(1_000 * seconds)
 
 
 class CacheLock(Lock):
@@ -63,7 +63,7 @@ class CacheLock(Lock):
 
     def __init__(self, cluster: Cluster[Any], name: str, **settings: Any) -> None:
         super().__init__(cluster, name, **settings)
-        self._remembered = _Remembered()
+        self._local = _LocalHold()
 
     def acquire(self, blocking: bool = True, blocking_timeout: float | None = None) -> Any:
         """Acquire the lock. Return a truthy value on success.
@@ -74,40 +74,40 @@ class CacheLock(Lock):
             blocking_timeout: Wait at most this many seconds, and return False on timeout.
         """
         try:
-            taking = self._steps.acquire(_wait_ms(blocking, blocking_timeout))
-            self._remembered.held = self._shell.run(taking)
+            steps = self._steps.acquire(_wait_ms(blocking, blocking_timeout))
+            self._local.held = self._driver.run(steps)
         except LockTimeoutError:
             if blocking and blocking_timeout is None:
                 raise
             return False
-        return self._remembered.held
+        return self._local.held
 
     def release(self, held: Held | None = None) -> None:
         """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
         if held is None:
-            held, self._remembered.held = self._remembered.get(self._steps.name, "released"), None
+            held, self._local.held = self._local.get(self._steps.name, "released"), None
         super().release(held)
 
     def extend(self, additional_time: float, replace_ttl: bool = False) -> bool:
         """Add ``additional_time`` seconds to the TTL, or replace it if ``replace_ttl``. Raises
         LockLostError.
         """
-        held = self._remembered.get(self._steps.name, "extended")
-        self._shell.run(self._steps.renew(held, _extended_ms(held, additional_time, replace_ttl)))
+        held = self._local.get(self._steps.name, "extended")
+        self._driver.run(self._steps.renew(held, _extended_ms(held, additional_time, replace_ttl)))
         return True
 
     def reacquire(self) -> bool:
         """Reset the lock's TTL to its full ``timeout``. Raises LockLostError."""
-        self.renew(self._remembered.get(self._steps.name, "extended"))
+        self.renew(self._local.get(self._steps.name, "extended"))
         return True
 
     def locked(self) -> bool:
         """Return whether any caller holds the lock."""
-        return self._shell.run(self._steps.is_held())
+        return self._driver.run(self._steps.is_held())
 
     def owned(self) -> bool:
         """Return whether this thread holds the lock."""
-        return self._remembered.is_good()
+        return self._local.is_held()
 
 
 class AsyncCacheLock(AsyncLock):
@@ -115,42 +115,42 @@ class AsyncCacheLock(AsyncLock):
 
     def __init__(self, cluster: AsyncCluster[Any], name: str, **settings: Any) -> None:
         super().__init__(cluster, name, **settings)
-        self._remembered = _Remembered()
+        self._local = _LocalHold()
 
     async def acquire(self, blocking: bool = True, blocking_timeout: float | None = None) -> Any:
         """Acquire the lock. See :meth:`CacheLock.acquire`."""
         try:
-            taking = self._steps.acquire(_wait_ms(blocking, blocking_timeout))
-            self._remembered.held = await self._shell.run(taking)
+            steps = self._steps.acquire(_wait_ms(blocking, blocking_timeout))
+            self._local.held = await self._driver.run(steps)
         except LockTimeoutError:
             if blocking and blocking_timeout is None:
                 raise
             return False
-        return self._remembered.held
+        return self._local.held
 
     async def release(self, held: Held | None = None) -> None:
         """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
         if held is None:
-            held, self._remembered.held = self._remembered.get(self._steps.name, "released"), None
+            held, self._local.held = self._local.get(self._steps.name, "released"), None
         await super().release(held)
 
     async def extend(self, additional_time: float, replace_ttl: bool = False) -> bool:
         """Add ``additional_time`` seconds to the TTL, or replace it if ``replace_ttl``. Raises
         LockLostError.
         """
-        held = self._remembered.get(self._steps.name, "extended")
-        await self._shell.run(self._steps.renew(held, _extended_ms(held, additional_time, replace_ttl)))
+        held = self._local.get(self._steps.name, "extended")
+        await self._driver.run(self._steps.renew(held, _extended_ms(held, additional_time, replace_ttl)))
         return True
 
     async def reacquire(self) -> bool:
         """Reset the lock's TTL to its full ``timeout``. Raises LockLostError."""
-        await self.renew(self._remembered.get(self._steps.name, "extended"))
+        await self.renew(self._local.get(self._steps.name, "extended"))
         return True
 
     async def locked(self) -> bool:
         """Return whether any caller holds the lock."""
-        return await self._shell.run(self._steps.is_held())
+        return await self._driver.run(self._steps.is_held())
 
     def owned(self) -> bool:
         """Return whether this task holds the lock."""
-        return self._remembered.is_good()
+        return self._local.is_held()

@@ -10,13 +10,13 @@ import attrs
 
 from pycluster.client.errors import WrongTypeError
 from pycluster.client.patterns.errors import UnreadableValueError
-from pycluster.client.patterns.steps.compare import Comparing
-from pycluster.client.patterns.steps.keys import OWNER, is_others_lock
+from pycluster.client.patterns.steps.compare import CompareAndSet
+from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_plain_lock
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.steps.steps import Ask, AskAll, Steps, read, write
-from pycluster.client.patterns.values.envelope import Entry, in_parts, open_envelope
-from pycluster.client.patterns.values.parts import keys_of
-from pycluster.client.patterns.values.values import Values
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read, write
+from pycluster.client.patterns.values.envelope import Entry, in_parts, parse_envelope
+from pycluster.client.patterns.values.parts import part_keys
+from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.request import Request
 
 log = logging.getLogger(__name__)
@@ -39,13 +39,13 @@ class PlainValues:
         values: Encodes and decodes stored values. Integers bypass it and are stored as native Redis integers.
     """
 
-    values: Values
-    _comparing: Comparing = attrs.field(factory=Comparing, init=False)
+    values: ValueCodec
+    _cas: CompareAndSet = attrs.field(factory=CompareAndSet, init=False)
 
     def get(self, key: str, default: Any) -> Steps[Any]:
         """Return the value of ``key``, or ``default``. See :meth:`get_many`."""
         try:
-            raw = yield Ask(read("GET", key))
+            raw = yield Send(read("GET", key))
             return default if raw is None else (yield from self._value(key, raw, default))
         except (UnreadableValueError, WrongTypeError) as exc:
             log.warning("treating %s as a cache miss: %s", key, exc)
@@ -58,7 +58,7 @@ class PlainValues:
         """
         found = {}
         for (full_key, name), raw in zip(
-            keys.items(), (yield AskAll([read("GET", key) for key in keys])), strict=True
+            keys.items(), (yield SendAll([read("GET", key) for key in keys])), strict=True
         ):
             try:
                 if isinstance(raw, Exception):
@@ -77,39 +77,39 @@ class PlainValues:
         """
         if raw.lstrip(b"-").isdigit():
             return int(raw)
-        entry = open_envelope(raw)
-        whole = (yield from self.values.gathered(key, entry)) if isinstance(entry, Entry) else None
-        return default if whole is None else self.values.decoded(whole)
+        entry = parse_envelope(raw)
+        complete = (yield from self.values.reassemble(key, entry)) if isinstance(entry, Entry) else None
+        return default if complete is None else self.values.decode(complete)
 
-    def set(self, key: str, value: Any, ttl_ms: int | None, *, only: str = "") -> Steps[bool]:
+    def set(self, key: str, value: Any, ttl_ms: int | None, *, condition: str = "") -> Steps[bool]:
         """Set a key and return whether it was set. With a TTL of 0, the key is deleted or left unset.
 
         Args:
             key: The key.
             value: The value.
             ttl_ms: The TTL, or None for no expiry.
-            only: ``NX`` to set the key only if it does not exist, ``XX`` only if it does.
+            condition: ``NX`` to set the key only if it does not exist, ``XX`` only if it does.
         """
         if ttl_ms == 0:
-            if only == "NX":
+            if condition == "NX":
                 return not (yield from self.exists(key))
-            deleted = yield Ask(write("UNLINK", key, repeatable=True))
-            return bool(deleted) or not only
-        storing = yield from self._prepared(key, value, ttl_ms, (only,) if only else ())
-        done = bool((yield Ask(storing)))
-        return done if done or only != "NX" else (yield from self._replace_unreadable(key, storing))
+            deleted = yield Send(write("UNLINK", key, repeatable=True))
+            return bool(deleted) or not condition
+        set_request = yield from self._prepare_set(key, value, ttl_ms, (condition,) if condition else ())
+        done = bool((yield Send(set_request)))
+        return done if done or condition != "NX" else (yield from self._replace_unreadable(key, set_request))
 
-    def _replace_unreadable(self, key: str, storing: Request[Any]) -> Steps[bool]:
+    def _replace_unreadable(self, key: str, set_request: Request[Any]) -> Steps[bool]:
         """Delete an unreadable value, which :meth:`get` treats as missing, and retry the ``SET NX``
         command.
         """
         try:
-            raw = yield Ask(read("GET", key))
-            if raw is None or raw.startswith(OWNER.encode()) or is_others_lock(raw):
+            raw = yield Send(read("GET", key))
+            if raw is None or raw.startswith(LOCK_OWNER_PREFIX.encode()) or is_plain_lock(raw):
                 return False
             yield from self._value(key, raw, None)
         except UnreadableValueError:
-            _, stored = yield from self._comparing.delete_and(key, raw, [storing])
+            _, stored = yield from self._cas.delete_and(key, raw, [set_request])
             if isinstance(stored, Exception):
                 raise stored from None
             return bool(stored)
@@ -124,19 +124,19 @@ class PlainValues:
             return
         requests = []
         for key, value in values.items():
-            requests.append((yield from self._prepared(key, value, ttl_ms, ())))
-        yield from _all_done(requests)
+            requests.append((yield from self._prepare_set(key, value, ttl_ms, ())))
+        yield from _execute_all(requests)
 
-    def _prepared(
+    def _prepare_set(
         self, key: str, value: Any, ttl_ms: int | None, options: tuple[str, ...]
     ) -> Steps[Request[Any]]:
         """Store the value's parts, if any, and return the command that sets its key."""
         expiry = () if ttl_ms is None else ("PX", ttl_ms)
         if type(value) is int and -(2**63) <= value < 2**63:
             return write("SET", key, value, *expiry, *options, repeatable=not options)
-        sealed = self.values.sealed(key, value, fresh_until_ms=_FOREVER, whole=ttl_ms is None)
-        yield from self.values.store_parts(sealed, ttl_ms)
-        return write("SET", key, sealed.head, *expiry, *options, repeatable=not options)
+        encoded = self.values.encode(key, value, fresh_until_ms=_FOREVER, never_split=ttl_ms is None)
+        yield from self.values.store_parts(encoded, ttl_ms)
+        return write("SET", key, encoded.head, *expiry, *options, repeatable=not options)
 
     def touch(self, key: str, ttl_ms: int | None) -> Steps[bool]:
         """Set a key's TTL and return whether the key exists."""
@@ -145,28 +145,28 @@ class PlainValues:
             return write("PERSIST", name) if ttl_ms is None else write("PEXPIRE", name, ttl_ms)
 
         # PERSIST also returns 0 for an existing key without an expiry, so check EXISTS separately.
-        existed, start, _ = yield from _all_done(
+        existed, start, _ = yield from _execute_all(
             [read("EXISTS", key), read("GETRANGE", key, 0, 2), command(key)]
         )
         if in_parts(start):
-            raw = yield Ask(read("GET", key))
-            entry = None if raw is None else open_envelope(raw)
+            raw = yield Send(read("GET", key))
+            entry = None if raw is None else parse_envelope(raw)
             if isinstance(entry, Entry):
-                yield from _all_done([command(part) for part in keys_of(key, entry)])
+                yield from _execute_all([command(part) for part in part_keys(key, entry)])
         return bool(existed)
 
-    def left_ms(self, key: str) -> Steps[int | None]:
+    def ttl_ms(self, key: str) -> Steps[int | None]:
         """Return a key's TTL, None if it never expires, or 0 if it does not exist."""
-        left_ms = yield Ask(read("PTTL", key))
-        return None if left_ms == -1 else max(0, left_ms)
+        ttl_ms = yield Send(read("PTTL", key))
+        return None if ttl_ms == -1 else max(0, ttl_ms)
 
     def exists(self, key: str) -> Steps[bool]:
         """Return whether the key exists."""
-        return bool((yield Ask(read("EXISTS", key))))
+        return bool((yield Send(read("EXISTS", key))))
 
     def delete(self, keys: Iterable[str]) -> Steps[int]:
         """Delete keys and return how many existed."""
-        return sum((yield from _all_done([write("UNLINK", key) for key in keys])))
+        return sum((yield from _execute_all([write("UNLINK", key) for key in keys])))
 
     def increment(self, key: str, delta: int) -> Steps[int]:
         """Increment an integer. Raises ValueError if the key does not exist."""
@@ -176,8 +176,8 @@ class PlainValues:
         return int(total)
 
 
-def _all_done(requests: list[Request[Any]]) -> Steps[list[Any]]:
-    replies: list[Any] = (yield AskAll(requests)) if requests else []
+def _execute_all(requests: list[Request[Any]]) -> Steps[list[Any]]:
+    replies: list[Any] = (yield SendAll(requests)) if requests else []
     for reply in replies:
         if isinstance(reply, Exception):
             raise reply

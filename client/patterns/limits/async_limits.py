@@ -5,28 +5,28 @@ from __future__ import annotations
 from typing import Any
 
 from pycluster.client.async_cluster import AsyncCluster
-from pycluster.client.patterns.limits.limiting import Limiting, Permit, bucket, window
-from pycluster.client.patterns.steps.async_shell import AsyncShell
+from pycluster.client.patterns.limits.limiting import Limiter, Permit, sliding_window, token_bucket
+from pycluster.client.patterns.steps.async_shell import AsyncDriver
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import InOutage
 
 
 class _AsyncLimit:
-    def __init__(self, cluster: AsyncCluster[Any], limit: Limiting) -> None:
-        self._shell, self._limit = AsyncShell(cluster), limit
+    def __init__(self, cluster: AsyncCluster[Any], limit: Limiter) -> None:
+        self._driver, self._limiter = AsyncDriver(cluster), limit
 
     async def allow(self, key: str = "", cost: int = 1) -> Permit:
         """Try to consume ``cost`` from the limit: ``if await limit.allow(user): ...``.
 
         Rejected attempts do not count against the limit.
         """
-        return await self._shell.run(self._limit.take(key, cost))
+        return await self._driver.run(self._limiter.take(key, cost))
 
     async def require(self, key: str = "", cost: int = 1) -> Permit:
         """Like :meth:`allow`, but raise RateLimitedError, which has the retry delay, if the limit is
         exceeded.
         """
-        return await self._shell.run(self._limit.require(key, cost))
+        return await self._driver.run(self._limiter.require(key, cost))
 
 
 class AsyncSlidingWindow(_AsyncLimit):
@@ -52,7 +52,7 @@ class AsyncSlidingWindow(_AsyncLimit):
         period: Duration,
         outage: InOutage = "raise",
     ) -> None:
-        super().__init__(cluster, window(cluster, name, limit, period, outage))
+        super().__init__(cluster, sliding_window(cluster, name, limit, period, outage))
 
 
 class AsyncTokenBucket(_AsyncLimit):
@@ -78,4 +78,4 @@ class AsyncTokenBucket(_AsyncLimit):
         size: int,
         outage: InOutage = "raise",
     ) -> None:
-        super().__init__(cluster, bucket(cluster, name, size, rate, outage))
+        super().__init__(cluster, token_bucket(cluster, name, size, rate, outage))

@@ -9,22 +9,22 @@ import attrs
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.errors import RateLimitedError
 from pycluster.client.patterns.steps.durations import Duration, milliseconds
-from pycluster.client.patterns.steps.keys import beside
-from pycluster.client.patterns.steps.outages import AnyCluster, InOutage, Outage
+from pycluster.client.patterns.steps.keys import same_slot_key
+from pycluster.client.patterns.steps.outages import AnyCluster, InOutage, OutagePolicy
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Steps
 
-RETRY_S: Final = 1.0
+OUTAGE_RETRY_AFTER_S: Final = 1.0
 """The retry delay reported when a request is refused because the cluster is unavailable."""
 
 # A window and a bucket may share a name. The limiter that comes second uses the alternate key.
-_CHOICE: Final = """
+_SELECT_KEY: Final = """
 local kind, mine = redis.call('TYPE', KEYS[1]).ok, '%s'
 local key = KEYS[redis.call('EXISTS', KEYS[2]) == 0 and (kind == 'none' or kind == mine) and 1 or 2]
 """
 # Uses the server's clock, because client clocks may differ. Each timestamp in the list takes 9 bytes.
 _WINDOW: Final = Script(
-    _CHOICE % "list"
+    _SELECT_KEY % "list"
     + """
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
@@ -50,7 +50,7 @@ return {1, limit - used - cost, 0}
 
 # The generic cell rate algorithm (GCRA): stores only the time at which the bucket will be full again.
 _BUCKET: Final = Script(
-    _CHOICE % "string"
+    _SELECT_KEY % "string"
     + """
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
@@ -87,28 +87,30 @@ class Permit:
 
 
 @attrs.frozen(eq=False)
-class Limiting:
+class Limiter:
     """A rate limiting script with its parameters."""
 
     name: str
     script: Script
     size: int
     interval: int
-    outage: Outage
+    outage: OutagePolicy
 
     def take(self, key: str, cost: int) -> Steps[Permit]:
         if not 0 < cost <= self.size:
             raise UsageError(f"cost must be between 1 and the limit of {self.size}, got {cost}")
         name = f"limit:{self.name}:{key}"
-        return (yield from self.outage.survive(name, self._asking(name, cost), self._without))
+        return (
+            yield from self.outage.run_with_fallback(name, self._run_script(name, cost), self._outage_permit)
+        )
 
-    def _asking(self, name: str, cost: int) -> Steps[Permit]:
-        keys = [name, beside(name, ":window" if self.script is _WINDOW else ":bucket")]
+    def _run_script(self, name: str, cost: int) -> Steps[Permit]:
+        keys = [name, same_slot_key(name, ":window" if self.script is _WINDOW else ":bucket")]
         allowed, remaining, retry_us = yield from self.script.call(keys, self.size, self.interval, cost)
         return Permit(bool(allowed), int(remaining), int(retry_us) / 1e6)
 
-    def _without(self, allowed: bool) -> Permit:
-        return Permit(allowed, 0, 0.0 if allowed else RETRY_S)
+    def _outage_permit(self, allowed: bool) -> Permit:
+        return Permit(allowed, 0, 0.0 if allowed else OUTAGE_RETRY_AFTER_S)
 
     def require(self, key: str, cost: int) -> Steps[Permit]:
         permit = yield from self.take(key, cost)
@@ -117,18 +119,20 @@ class Limiting:
         return permit
 
 
-def window(client: AnyCluster, name: str, limit: int, period: Duration, outage: InOutage) -> Limiting:
+def sliding_window(client: AnyCluster, name: str, limit: int, period: Duration, outage: InOutage) -> Limiter:
     interval = milliseconds(period, "period")
-    return Limiting(name, _WINDOW, _count(limit, "limit"), interval, Outage.of(client, outage))
+    return Limiter(name, _WINDOW, _positive_int(limit, "limit"), interval, OutagePolicy.of(client, outage))
 
 
-def bucket(client: AnyCluster, name: str, size: int, rate: float, outage: InOutage) -> Limiting:
+def token_bucket(client: AnyCluster, name: str, size: int, rate: float, outage: InOutage) -> Limiter:
     if not 0 < rate <= 1e6:
         raise UsageError(f"rate must be greater than 0 and at most 1,000,000 per second, got {rate}")
-    return Limiting(name, _BUCKET, _count(size, "size"), round(1e6 / rate), Outage.of(client, outage))
+    return Limiter(
+        name, _BUCKET, _positive_int(size, "size"), round(1e6 / rate), OutagePolicy.of(client, outage)
+    )
 
 
-def _count(value: int, name: str) -> int:
+def _positive_int(value: int, name: str) -> int:
     if type(value) is not int or value < 1:
         raise UsageError(f"{name} must be a positive integer, got {value!r}")
     return value

@@ -6,28 +6,28 @@ from __future__ import annotations
 from typing import Any
 
 from pycluster.client.cluster import Cluster
-from pycluster.client.patterns.limits.limiting import Limiting, Permit, bucket, window
-from pycluster.client.patterns.steps.blocking_shell import BlockingShell
+from pycluster.client.patterns.limits.limiting import Limiter, Permit, sliding_window, token_bucket
+from pycluster.client.patterns.steps.blocking_shell import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import InOutage
 
 
 class _Limit:
-    def __init__(self, cluster: Cluster[Any], limit: Limiting) -> None:
-        self._shell, self._limit = BlockingShell(cluster), limit
+    def __init__(self, cluster: Cluster[Any], limit: Limiter) -> None:
+        self._driver, self._limiter = BlockingDriver(cluster), limit
 
     def allow(self, key: str = "", cost: int = 1) -> Permit:
         """Try to consume ``cost`` from the limit: ``if limit.allow(user): ...``.
 
         Rejected attempts do not count against the limit.
         """
-        return self._shell.run(self._limit.take(key, cost))
+        return self._driver.run(self._limiter.take(key, cost))
 
     def require(self, key: str = "", cost: int = 1) -> Permit:
         """Like :meth:`allow`, but raise RateLimitedError, which has the retry delay, if the limit is
         exceeded.
         """
-        return self._shell.run(self._limit.require(key, cost))
+        return self._driver.run(self._limiter.require(key, cost))
 
 
 class SlidingWindow(_Limit):
@@ -53,7 +53,7 @@ class SlidingWindow(_Limit):
         period: Duration,
         outage: InOutage = "raise",
     ) -> None:
-        super().__init__(cluster, window(cluster, name, limit, period, outage))
+        super().__init__(cluster, sliding_window(cluster, name, limit, period, outage))
 
 
 class TokenBucket(_Limit):
@@ -79,4 +79,4 @@ class TokenBucket(_Limit):
         size: int,
         outage: InOutage = "raise",
     ) -> None:
-        super().__init__(cluster, bucket(cluster, name, size, rate, outage))
+        super().__init__(cluster, token_bucket(cluster, name, size, rate, outage))

@@ -10,7 +10,7 @@ from typing import Any, Literal, Self
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.patterns.errors import LockError
 from pycluster.client.patterns.locks.plain_locking import PlainLocking
-from pycluster.client.patterns.steps.async_shell import AsyncShell
+from pycluster.client.patterns.steps.async_shell import AsyncDriver
 from pycluster.client.protocol.resp import Argument
 
 
@@ -31,7 +31,7 @@ class AsyncPlainLock(PlainLocking):
         super().__init__(
             name, timeout, sleep, blocking, blocking_timeout, thread_local, raise_on_release_error
         )
-        self._shell = AsyncShell(cluster)
+        self._driver = AsyncDriver(cluster)
 
     async def acquire(
         self,
@@ -43,36 +43,36 @@ class AsyncPlainLock(PlainLocking):
         """Acquire the lock. Return False if another caller holds it. Arguments override the lock's
         defaults.
         """
-        return await self._shell.run(self._acquiring(sleep, blocking, blocking_timeout, token))
+        return await self._driver.run(self._acquire_steps(sleep, blocking, blocking_timeout, token))
 
     async def release(self) -> None:
         """Release the lock. Raises LockLostError if it was lost, or LockError if it was never acquired."""
-        await self._shell.run(self._releasing())
+        await self._driver.run(self._release_steps())
 
     async def extend(self, additional_time: float, replace_ttl: bool = False) -> Literal[True]:
         """Add ``additional_time`` seconds to the TTL, or replace the TTL if ``replace_ttl`` is set.
 
         Raises the same errors as :meth:`release`.
         """
-        return await self._shell.run(self._extending(additional_time, replace_ttl))
+        return await self._driver.run(self._extend_steps(additional_time, replace_ttl))
 
     async def reacquire(self) -> Literal[True]:
         """Reset the lock's TTL to its full ``timeout``. Raises the same errors as :meth:`release`."""
-        return await self._shell.run(self._extending(None, replace=True))
+        return await self._driver.run(self._extend_steps(None, replace=True))
 
     async def locked(self) -> bool:
         """Return whether any caller holds the lock."""
-        return await self._shell.run(self._holder()) is not None
+        return await self._driver.run(self._holder()) is not None
 
     async def owned(self) -> bool:
         """Return whether this object holds the lock."""
-        return self._token is not None and await self._shell.run(self._holder()) == self._token
+        return self._token is not None and await self._driver.run(self._holder()) == self._token
 
     async def __aenter__(self) -> Self:
-        return self._entered(await self.acquire())
+        return self._check_acquired(await self.acquire())
 
     async def __aexit__(self, *exc_info: object) -> None:
         try:
             await self.release()
         except LockError as exc:
-            self._left(exc, failed=exc_info[0] is not None)
+            self._handle_release_error(exc, failed=exc_info[0] is not None)

@@ -19,11 +19,11 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError
 from pycluster.client.patterns.errors import LockLostError
-from pycluster.client.patterns.locks.locking import Held, Locking
-from pycluster.client.patterns.steps.async_shell import AsyncShell
-from pycluster.client.patterns.steps.blocking_shell import BlockingShell
+from pycluster.client.patterns.locks.locking import Held, LockSteps
+from pycluster.client.patterns.steps.async_shell import AsyncDriver
+from pycluster.client.patterns.steps.blocking_shell import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration
-from pycluster.client.patterns.steps.outages import InOutage, Outage
+from pycluster.client.patterns.steps.outages import InOutage, OutagePolicy
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -58,25 +58,25 @@ class Lock:
         renew: bool = True,
         outage: InOutage = "raise",
     ) -> None:
-        self._shell = BlockingShell(cluster)
+        self._driver = BlockingDriver(cluster)
         wait_slice_s = min(1.0, cluster.options.timeout_s / 2)
-        self._steps = Locking(name, ttl, wait, wait_slice_s, Outage.of(cluster, outage))
-        self._renews = renew
+        self._steps = LockSteps(name, ttl, wait, wait_slice_s, OutagePolicy.of(cluster, outage))
+        self._auto_renew = renew
         self._blocks: dict[int, AbstractContextManager[Held]] = {}
 
     def acquire(self) -> Held:
         """Acquire the lock for ``ttl``. Raises LockTimeoutError if another caller still holds it after
         ``wait``.
         """
-        return self._shell.run(self._steps.acquire())
+        return self._driver.run(self._steps.acquire())
 
     def renew(self, held: Held) -> None:
         """Reset the lock's expiry to ``ttl`` from now. Raises LockLostError if the lock was lost."""
-        self._shell.run(self._steps.renew(held))
+        self._driver.run(self._steps.renew(held))
 
     def release(self, held: Held) -> None:
         """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
-        self._shell.run(self._steps.release(held))
+        self._driver.run(self._steps.release(held))
 
     def __enter__(self) -> Held:
         block = self._hold()
@@ -89,24 +89,26 @@ class Lock:
 
     @contextmanager
     def _hold(self) -> Iterator[Held]:
-        held, over = self.acquire(), threading.Event()
-        keeper = threading.Thread(target=self._keep, args=(held, over), name="pycluster-lock", daemon=True)
-        if self._renews:
-            keeper.start()
+        held, stop = self.acquire(), threading.Event()
+        renewer = threading.Thread(
+            target=self._renew_loop, args=(held, stop), name="pycluster-lock", daemon=True
+        )
+        if self._auto_renew:
+            renewer.start()
         try:
             yield held
         except BaseException:
-            _end(keeper, over)
+            _stop_renewer(renewer, stop)
             try:
                 self.release(held)
             except LockLostError as exc:
                 log.warning("%s", exc)  # do not mask the block's exception
             raise
-        _end(keeper, over)
+        _stop_renewer(renewer, stop)
         self.release(held)
 
-    def _keep(self, held: Held, over: threading.Event) -> None:
-        while not over.wait(self._steps.ttl_ms / RENEWALS_PER_TTL / 1_000):
+    def _renew_loop(self, held: Held, stop: threading.Event) -> None:
+        while not stop.wait(self._steps.ttl_ms / RENEWALS_PER_TTL / 1_000):
             try:
                 self.renew(held)
             except LockLostError:
@@ -115,10 +117,10 @@ class Lock:
                 log.warning("failed to renew lock %r, will retry: %s", held.name, exc)
 
 
-def _end(keeper: threading.Thread, over: threading.Event) -> None:
-    over.set()
-    if keeper.ident is not None:
-        keeper.join()
+def _stop_renewer(renewer: threading.Thread, stop: threading.Event) -> None:
+    stop.set()
+    if renewer.ident is not None:
+        renewer.join()
 
 
 class AsyncLock:
@@ -137,25 +139,25 @@ class AsyncLock:
         renew: bool = True,
         outage: InOutage = "raise",
     ) -> None:
-        self._shell = AsyncShell(cluster)
+        self._driver = AsyncDriver(cluster)
         wait_slice_s = min(1.0, cluster.options.timeout_s / 2)
-        self._steps = Locking(name, ttl, wait, wait_slice_s, Outage.of(cluster, outage))
-        self._renews = renew
+        self._steps = LockSteps(name, ttl, wait, wait_slice_s, OutagePolicy.of(cluster, outage))
+        self._auto_renew = renew
         self._blocks: dict[int, AbstractAsyncContextManager[Held]] = {}
 
     async def acquire(self) -> Held:
         """Acquire the lock for ``ttl``. Raises LockTimeoutError if another caller still holds it after
         ``wait``.
         """
-        return await self._shell.run(self._steps.acquire())
+        return await self._driver.run(self._steps.acquire())
 
     async def renew(self, held: Held) -> None:
         """Reset the lock's expiry to ``ttl`` from now. Raises LockLostError if the lock was lost."""
-        await self._shell.run(self._steps.renew(held))
+        await self._driver.run(self._steps.renew(held))
 
     async def release(self, held: Held) -> None:
         """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
-        await self._shell.run(self._steps.release(held))
+        await self._driver.run(self._steps.release(held))
 
     async def __aenter__(self) -> Held:
         block = self._hold()
@@ -172,8 +174,8 @@ class AsyncLock:
         error: BaseException | None = None
         try:
             async with anyio.create_task_group() as group:
-                if self._renews:
-                    group.start_soon(self._keep, held, group.cancel_scope)
+                if self._auto_renew:
+                    group.start_soon(self._renew_loop, held, group.cancel_scope)
                 try:
                     yield held
                 except anyio.get_cancelled_exc_class():
@@ -192,7 +194,7 @@ class AsyncLock:
         if error is not None:
             raise error
 
-    async def _keep(self, held: Held, block: anyio.CancelScope) -> None:
+    async def _renew_loop(self, held: Held, block: anyio.CancelScope) -> None:
         while not held.lost:
             # Without a successful renewal, another caller may acquire the lock as soon as it expires.
             with anyio.move_on_after((held.until_ms - clock.monotonic_ms()) / 1_000) as validity:

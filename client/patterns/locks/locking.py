@@ -16,10 +16,10 @@ import attrs
 from pycluster.client.errors import ClusterError, maybe_executed
 from pycluster.client.patterns.errors import LockLostError, LockTimeoutError
 from pycluster.client.patterns.steps.durations import Duration, milliseconds
-from pycluster.client.patterns.steps.keys import OWNER, beside
-from pycluster.client.patterns.steps.outages import Outage
+from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
+from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.steps.steps import Ask, AskAll, Steps, block, read
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, block, read
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -112,7 +112,7 @@ class Held:
             raise LockLostError(self.name, "expired while it was held; another caller may have acquired it")
 
 
-class Locking:
+class LockSteps:
     """The steps of a lock.
 
     Args:
@@ -124,105 +124,118 @@ class Locking:
     """
 
     def __init__(
-        self, name: str, ttl: Duration, wait: Duration, wait_slice_s: float, outage: Outage | None = None
+        self,
+        name: str,
+        ttl: Duration,
+        wait: Duration,
+        wait_slice_s: float,
+        outage: OutagePolicy | None = None,
     ) -> None:
-        self.name, self._free = name, beside(name, ":free")
-        self._keys = [name, beside(name, ":held")]
-        self._fence = beside(name, ":fence")
+        self.name, self._wakeup_key = name, same_slot_key(name, ":free")
+        self._keys = [name, same_slot_key(name, ":held")]
+        self._fence_key = same_slot_key(name, ":fence")
         self.ttl_ms = milliseconds(ttl, "ttl")
-        self._wait_ms = milliseconds(wait, "wait", zero=True)
+        self._wait_ms = milliseconds(wait, "wait", allow_zero=True)
         self._wait_slice_ms = round(wait_slice_s * 1_000)
         self._outage = outage
 
     def acquire(self, wait_ms: int | None = None) -> Steps[Held]:
         """Acquire the lock, waiting up to ``wait_ms`` (default: ``wait``). Raises LockTimeoutError."""
-        taking = self._acquire(self._wait_ms if wait_ms is None else wait_ms, clock.monotonic_ms)
+        steps = self._acquire(self._wait_ms if wait_ms is None else wait_ms, clock.monotonic_ms)
         if self._outage is None:
-            return (yield from taking)
-        return (yield from self._outage.survive(self.name, taking, self._without))
+            return (yield from steps)
+        return (yield from self._outage.run_with_fallback(self.name, steps, self._acquire_in_outage))
 
-    def _without(self, allowed: bool) -> Held:
+    def _acquire_in_outage(self, allowed: bool) -> Held:
         if not allowed:
             raise LockTimeoutError(self.name, "cannot be acquired because the cluster is unavailable")
         log.info("continuing without lock %r because the cluster is unavailable", self.name)
         return Held(self.name, 0, "", FOREVER_MS)
 
     def _acquire(self, wait_ms: int, now_ms: Callable[[], int]) -> Steps[Held]:
-        owner = OWNER + clock.new_token()
+        owner = LOCK_OWNER_PREFIX + clock.new_token()
         end_ms = now_ms() + wait_ms
         while True:
-            asked_ms = now_ms()
-            taken, detail = yield from self._ask(owner)
-            if taken:
-                return Held(self.name, int(detail), owner, asked_ms + self.ttl_ms)
-            left_ms = end_ms - now_ms()
-            if left_ms <= 0:
+            sent_ms = now_ms()
+            acquired, detail = yield from self._try_acquire(owner)
+            if acquired:
+                return Held(self.name, int(detail), owner, sent_ms + self.ttl_ms)
+            remaining_ms = end_ms - now_ms()
+            if remaining_ms <= 0:
                 raise LockTimeoutError(
                     self.name, f"is still held by another caller after {wait_ms / 1_000:g} s"
                 )
             # Wait until the holder releases the lock or, if the holder died, until the lock expires.
-            ends_ms = (
+            expires_in_ms = (
                 detail + 1 if detail >= 0 else self._wait_slice_ms
             )  # -1: another program's key that has no expiry
-            pause_ms = max(1, min(left_ms, self._wait_slice_ms, ends_ms))
-            yield Ask(block("BLPOP", self._free, pause_ms / 1_000, key=self._free, for_ms=pause_ms))
+            pause_ms = max(1, min(remaining_ms, self._wait_slice_ms, expires_in_ms))
+            yield Send(
+                block("BLPOP", self._wakeup_key, pause_ms / 1_000, key=self._wakeup_key, block_ms=pause_ms)
+            )
 
-    def _ask(self, owner: str) -> Steps[tuple[int, int]]:
+    def _try_acquire(self, owner: str) -> Steps[tuple[int, int]]:
         try:
-            taken, detail = yield from _ACQUIRE.call([*self._keys, self._fence], owner, self.ttl_ms)
+            acquired, detail = yield from _ACQUIRE.call([*self._keys, self._fence_key], owner, self.ttl_ms)
         except GeneratorExit:
             raise
         except BaseException as error:
             if not maybe_executed(error):
                 raise
             try:  # the script may have acquired the lock anyway
-                yield from self._give_back(owner)
+                yield from self._release_if_owner(owner)
             except ClusterError as exc:
                 log.warning(
                     "lock %r may have been acquired and stays locked until it expires: %s", self.name, exc
                 )
             raise
-        return int(taken), int(detail)
+        return int(acquired), int(detail)
 
-    def left_ms(self) -> Steps[int]:
+    def remaining_ms(self) -> Steps[int]:
         """Return the remaining TTL of the current holder's lock."""
-        beside, there = yield AskAll([read("PTTL", self._keys[1]), read("PTTL", self.name)])
-        return max(0, *(left for left in (beside, there) if isinstance(left, int)), 0)
+        holder_ttl, name_ttl = yield SendAll([read("PTTL", self._keys[1]), read("PTTL", self.name)])
+        return max(0, *(left for left in (holder_ttl, name_ttl) if isinstance(left, int)), 0)
 
     def is_held(self) -> Steps[bool]:
         """Return whether any caller holds the lock."""
-        return bool((yield Ask(read("EXISTS", self._keys[1]))))
+        return bool((yield Send(read("EXISTS", self._keys[1]))))
 
     def renew(self, held: Held, ttl_ms: int | None = None) -> Steps[None]:
         """Reset the lock's expiry to ``ttl_ms`` (default: ``ttl``) from now. Raises LockLostError."""
         if not held.owner:
             return
-        asked_ms, ttl_ms = clock.monotonic_ms(), self.ttl_ms if ttl_ms is None else ttl_ms
+        sent_ms, ttl_ms = clock.monotonic_ms(), self.ttl_ms if ttl_ms is None else ttl_ms
         renewing = _RENEW.call(self._keys, held.owner, ttl_ms)
-        if not (yield from renewing if self._outage is None else self._outage.soon(self.name, renewing)):
+        if not (
+            yield from renewing if self._outage is None else self._outage.run_fail_fast(self.name, renewing)
+        ):
             held.lost = True
         held.check()
-        held.until_ms = asked_ms + ttl_ms
+        held.until_ms = sent_ms + ttl_ms
 
     def release(self, held: Held) -> Steps[None]:
         """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
         if not held.owner:
             return
-        giving = self._give_back(held.owner)
+        steps = self._release_if_owner(held.owner)
         try:
-            ours = yield from (
-                giving if self._outage is None else self._outage.survive(self.name, giving, self._left)
+            was_held = yield from (
+                steps
+                if self._outage is None
+                else self._outage.run_with_fallback(self.name, steps, self._release_in_outage)
             )
         except ClusterError as exc:
             log.warning("failed to release lock %r; it stays locked until it expires: %s", self.name, exc)
-            ours = True
-        held.lost = held.lost or not ours
+            was_held = True
+        held.lost = held.lost or not was_held
         held.check()
 
-    def _left(self, _: bool) -> bool:
+    def _release_in_outage(self, _: bool) -> bool:
         log.info("lock %r stays locked until it expires because the cluster is unavailable", self.name)
         return True
 
-    def _give_back(self, owner: str) -> Steps[bool]:
+    def _release_if_owner(self, owner: str) -> Steps[bool]:
         """Delete the lock and wake one waiter if ``owner`` holds it. Return whether it did."""
-        return bool((yield from _RELEASE.call([*self._keys, self._free], owner, self.ttl_ms, closing=True)))
+        return bool(
+            (yield from _RELEASE.call([*self._keys, self._wakeup_key], owner, self.ttl_ms, cleanup=True))
+        )

@@ -11,7 +11,7 @@ from typing import Any, Literal, Self
 from pycluster.client.cluster import Cluster
 from pycluster.client.patterns.errors import LockError
 from pycluster.client.patterns.locks.plain_locking import PlainLocking
-from pycluster.client.patterns.steps.blocking_shell import BlockingShell
+from pycluster.client.patterns.steps.blocking_shell import BlockingDriver
 from pycluster.client.protocol.resp import Argument
 
 
@@ -32,7 +32,7 @@ class PlainLock(PlainLocking):
         super().__init__(
             name, timeout, sleep, blocking, blocking_timeout, thread_local, raise_on_release_error
         )
-        self._shell = BlockingShell(cluster)
+        self._driver = BlockingDriver(cluster)
 
     def acquire(
         self,
@@ -44,36 +44,36 @@ class PlainLock(PlainLocking):
         """Acquire the lock. Return False if another caller holds it. Arguments override the lock's
         defaults.
         """
-        return self._shell.run(self._acquiring(sleep, blocking, blocking_timeout, token))
+        return self._driver.run(self._acquire_steps(sleep, blocking, blocking_timeout, token))
 
     def release(self) -> None:
         """Release the lock. Raises LockLostError if it was lost, or LockError if it was never acquired."""
-        self._shell.run(self._releasing())
+        self._driver.run(self._release_steps())
 
     def extend(self, additional_time: float, replace_ttl: bool = False) -> Literal[True]:
         """Add ``additional_time`` seconds to the TTL, or replace the TTL if ``replace_ttl`` is set.
 
         Raises the same errors as :meth:`release`.
         """
-        return self._shell.run(self._extending(additional_time, replace_ttl))
+        return self._driver.run(self._extend_steps(additional_time, replace_ttl))
 
     def reacquire(self) -> Literal[True]:
         """Reset the lock's TTL to its full ``timeout``. Raises the same errors as :meth:`release`."""
-        return self._shell.run(self._extending(None, replace=True))
+        return self._driver.run(self._extend_steps(None, replace=True))
 
     def locked(self) -> bool:
         """Return whether any caller holds the lock."""
-        return self._shell.run(self._holder()) is not None
+        return self._driver.run(self._holder()) is not None
 
     def owned(self) -> bool:
         """Return whether this object holds the lock."""
-        return self._token is not None and self._shell.run(self._holder()) == self._token
+        return self._token is not None and self._driver.run(self._holder()) == self._token
 
     def __enter__(self) -> Self:
-        return self._entered(self.acquire())
+        return self._check_acquired(self.acquire())
 
     def __exit__(self, *exc_info: object) -> None:
         try:
             self.release()
         except LockError as exc:
-            self._left(exc, failed=exc_info[0] is not None)
+            self._handle_release_error(exc, failed=exc_info[0] is not None)

@@ -10,14 +10,14 @@ from typing import Any, Final, Literal, Self
 from pycluster.client.errors import ClusterError, maybe_executed
 from pycluster.client.patterns.errors import LockError, LockLostError, LockTimeoutError
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.steps.steps import Ask, Pause, Steps, read
+from pycluster.client.patterns.steps.steps import Send, Sleep, Steps, read
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
 # Unlike SET NX, this is safe to retry: if the lock holds the caller's token, the earlier attempt succeeded.
-_TAKE: Final = Script(
+_ACQUIRE: Final = Script(
     """
 local holder = redis.call('GET', KEYS[1])
 if holder then return holder == ARGV[1] and 1 or 0 end
@@ -38,7 +38,7 @@ if ttl > 0 then redis.call('PEXPIRE', KEYS[1], ttl) end
 return 1
 """
 )
-_GIVE_BACK: Final = Script(
+_RELEASE: Final = Script(
     """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 return redis.call('DEL', KEYS[1])
@@ -78,7 +78,7 @@ class PlainLocking:
     def _token(self) -> bytes | None:
         return getattr(self.local, "token", None)
 
-    def _acquiring(
+    def _acquire_steps(
         self,
         sleep: float | None,
         blocking: bool | None,
@@ -86,47 +86,47 @@ class PlainLocking:
         token: Argument | None,
     ) -> Steps[bool]:
         """Acquire the lock. Return False if another caller holds it."""
-        mine = encode(clock.new_token() if token is None else token)
+        own_token = encode(clock.new_token() if token is None else token)
         sleep_ms = round(1_000 * (self.sleep if sleep is None else sleep))
         wait_s = self.blocking_timeout if blocking_timeout is None else blocking_timeout
         end_ms = None if wait_s is None else clock.monotonic_ms() + round(wait_s * 1_000)
-        while not (yield from self._taking(mine)):
+        while not (yield from self._try_acquire(own_token)):
             if not (self.blocking if blocking is None else blocking):
                 return False
             if end_ms is not None and clock.monotonic_ms() + sleep_ms > end_ms:
                 return False
-            yield Pause(sleep_ms)
-        self.local.token = mine
+            yield Sleep(sleep_ms)
+        self.local.token = own_token
         return True
 
-    def _taking(self, token: bytes) -> Steps[bool]:
+    def _try_acquire(self, token: bytes) -> Steps[bool]:
         try:
-            return bool((yield from _TAKE.call([self.name], token, round((self.timeout or 0) * 1_000))))
+            return bool((yield from _ACQUIRE.call([self.name], token, round((self.timeout or 0) * 1_000))))
         except GeneratorExit:
             raise
         except BaseException as error:
             if not maybe_executed(error):
                 raise
             try:  # the script may have acquired the lock anyway
-                yield from _GIVE_BACK.call([self.name], token, closing=True)
+                yield from _RELEASE.call([self.name], token, cleanup=True)
             except ClusterError as exc:
                 log.warning(
                     "lock %r may have been acquired and stays locked until it expires: %s", self.name, exc
                 )
             raise
 
-    def _releasing(self) -> Steps[None]:
-        token = self._held("released")
-        ours = yield from _GIVE_BACK.call([self.name], token, closing=True)
+    def _release_steps(self) -> Steps[None]:
+        token = self._require_token("released")
+        was_held = yield from _RELEASE.call([self.name], token, cleanup=True)
         if self._token == token:  # keep the token of another thread that has since acquired the lock
             self.local.token = None
-        if not ours:
+        if not was_held:
             raise LockLostError(
                 self.name, "is no longer held: it expired, and another caller may have acquired it"
             )
 
-    def _extending(self, by_s: float | None, replace: bool) -> Steps[Literal[True]]:
-        token = self._held("extended")
+    def _extend_steps(self, by_s: float | None, replace: bool) -> Steps[Literal[True]]:
+        token = self._require_token("extended")
         if self.timeout is None:
             raise LockError(self.name, "cannot be extended because it has no timeout")
         by_ms = round(1_000 * (self.timeout if by_s is None else by_s))
@@ -136,21 +136,21 @@ class PlainLocking:
             )
         return True
 
-    def _held(self, done: str) -> bytes:
+    def _require_token(self, action: str) -> bytes:
         if self._token is None:
-            raise LockError(self.name, f"is not held by this caller and cannot be {done}")
+            raise LockError(self.name, f"is not held by this caller and cannot be {action}")
         return self._token
 
     def _holder(self) -> Steps[bytes | None]:
-        holder: bytes | None = yield Ask(read("GET", self.name))
+        holder: bytes | None = yield Send(read("GET", self.name))
         return holder
 
-    def _entered(self, taken: bool) -> Self:
-        if not taken:
+    def _check_acquired(self, acquired: bool) -> Self:
+        if not acquired:
             raise LockTimeoutError(self.name, "is still held by another caller")
         return self
 
-    def _left(self, lost: LockError, failed: bool) -> None:
+    def _handle_release_error(self, lost: LockError, failed: bool) -> None:
         """Raise or log a release error when a block exits. It is only logged if the block itself raised."""
         if self.raise_on_release_error and not failed:
             raise lost

@@ -15,12 +15,12 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.connections.async_dedicated import AsyncDedicatedConnection
 from pycluster.client.errors import ClusterError
 from pycluster.client.patterns.near.state import (
-    TRACK,
+    TRACKING_COMMAND,
     Decode,
     Health,
     NearSettings,
     NearState,
-    by_node,
+    group_by_node,
 )
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.runtime import clock
@@ -29,7 +29,7 @@ log = logging.getLogger(__name__)
 
 
 @attrs.define(eq=False)
-class Link:
+class TrackingConnection:
     """A client tracking connection, on which a server sends invalidations for the keys read through it.
 
     One task listens for push messages. Other tasks interrupt it to send commands.
@@ -41,7 +41,9 @@ class Link:
     listening: anyio.CancelScope | None = None
     waiting: int = 0
 
-    async def ask(self, commands: Sequence[Sequence[str]], *, timeout_s: float | None = None) -> list[Any]:
+    async def execute_many(
+        self, commands: Sequence[Sequence[str]], *, timeout_s: float | None = None
+    ) -> list[Any]:
         """Send commands and return their replies."""
         self.waiting += 1
         try:
@@ -73,7 +75,7 @@ class AsyncNearCache(NearState):
     def __init__(self, cluster: AsyncCluster[Any], **settings: Unpack[NearSettings]) -> None:
         super().__init__(**settings)
         self._cluster = cluster
-        self._links: dict[Address, Link] = {}
+        self._links: dict[Address, TrackingConnection] = {}
         self._lock = anyio.Lock()
         self._tasks: TaskGroup | None = None
 
@@ -92,31 +94,31 @@ class AsyncNearCache(NearState):
         """
         if self._tasks is None:
             return
-        copy, kept = self._store.expect(keys), False
+        entry, stored = self._store.reserve(keys), False
         try:
             now_ms = clock.monotonic_ms()
             values, healths = await self._read(keys)
-            made = decode(values)
-            if made is not None:
-                self._store.put(copy, made[0], self._until_ns(made[1], now_ms, healths))
-                kept = True
+            decoded = decode(values)
+            if decoded is not None:
+                self._store.put(entry, decoded[0], self._until_ns(decoded[1], now_ms, healths))
+                stored = True
         except ClusterError as exc:
             log.info("not caching %s locally: %s", keys[0], exc)
         finally:
-            if not kept:
-                self._store.abandon(copy)
+            if not stored:
+                self._store.abandon(entry)
 
     async def _read(self, keys: Sequence[str]) -> tuple[list[Any], list[Health]]:
         values: list[Any] = [None] * len(keys)
         healths = []
-        for node, positions in by_node(self._cluster.primary_of, keys).items():
+        for node, positions in group_by_node(self._cluster.primary_of, keys).items():
             link = await self._link(node)
             healths.append(link.health)
             try:
-                replies = await link.ask([("GET", keys[at]) for at in positions])
+                replies = await link.execute_many([("GET", keys[at]) for at in positions])
             except BaseException:
                 # Includes cancellation. Otherwise the next caller would receive this reply.
-                await self._lose(node, link)
+                await self._disconnect(node, link)
                 raise
             for position, reply in zip(positions, replies, strict=True):
                 if isinstance(reply, Exception):
@@ -124,7 +126,7 @@ class AsyncNearCache(NearState):
                 values[position] = reply
         return values, healths
 
-    async def _link(self, node: Address) -> Link:
+    async def _link(self, node: Address) -> TrackingConnection:
         async with self._lock:
             link = self._links.get(node)
             if link is None:
@@ -133,16 +135,18 @@ class AsyncNearCache(NearState):
                 connection = await self._cluster.dedicated(
                     node=node, protocol=3
                 )  # invalidations are push messages
-                tracking, *beat = await connection.execute_many([TRACK, *self._question(None, now_ms)])
+                tracking, *heartbeat_replies = await connection.execute_many(
+                    [TRACKING_COMMAND, *self._heartbeat_commands(None, now_ms)]
+                )
                 tracks = connection.protocol == 3 and not isinstance(tracking, Exception)
-                link = Link(connection, Health(tracks, now_ms))
-                self._take_beat(link.health, beat, now_ms)
+                link = TrackingConnection(connection, Health(tracks, now_ms))
+                self._handle_heartbeat(link.health, heartbeat_replies, now_ms)
                 self._links[node] = link
-                self._heard([one.health for one in self._links.values()])
+                self._extend_validity([one.health for one in self._links.values()])
                 self._tasks.start_soon(self._listen, node, link)
             return link
 
-    async def _lose(self, node: Address, link: Link) -> None:
+    async def _disconnect(self, node: Address, link: TrackingConnection) -> None:
         """Drop the connection and all local copies, because invalidations may have been missed."""
         if self._links.get(node) is link:
             del self._links[node]
@@ -151,32 +155,34 @@ class AsyncNearCache(NearState):
 
     # Invalidations and heartbeats.
 
-    async def _listen(self, node: Address, link: Link) -> None:
-        beat_ms = clock.monotonic_ms() + self._beat_ms
+    async def _listen(self, node: Address, link: TrackingConnection) -> None:
+        next_heartbeat_ms = clock.monotonic_ms() + self._heartbeat_interval_ms
         try:
             async with link.connection:
                 while self._links.get(node) is link:
-                    message = await link.next_push(max(0.0, (beat_ms - clock.monotonic_ms()) / 1_000))
+                    message = await link.next_push(
+                        max(0.0, (next_heartbeat_ms - clock.monotonic_ms()) / 1_000)
+                    )
                     if message is not None:
-                        self._take_push(message)
-                    if clock.monotonic_ms() >= beat_ms:
+                        self._handle_push(message)
+                    if clock.monotonic_ms() >= next_heartbeat_ms:
                         sent_ms = clock.monotonic_ms()
-                        question = self._question(link.health, sent_ms)
-                        replies = await link.ask(question, timeout_s=self._bound_ms / 1_000)
-                        self._take_beat(link.health, replies, sent_ms)
-                        self._heard([one.health for one in self._links.values()] or [link.health])
-                        beat_ms = clock.monotonic_ms() + self._beat_ms
+                        commands = self._heartbeat_commands(link.health, sent_ms)
+                        replies = await link.execute_many(commands, timeout_s=self._bound_ms / 1_000)
+                        self._handle_heartbeat(link.health, replies, sent_ms)
+                        self._extend_validity([one.health for one in self._links.values()] or [link.health])
+                        next_heartbeat_ms = clock.monotonic_ms() + self._heartbeat_interval_ms
         except ClusterError as exc:
             log.warning("clearing the near cache after a tracking connection failed: %s", exc)
         finally:
-            await self._lose(node, link)
+            await self._disconnect(node, link)
 
-    async def _meet(self) -> None:
+    async def _connect_to_candidates(self) -> None:
         """Connect to the servers whose keys this process reads often, to learn which of the keys are hot."""
         while True:
-            await anyio.sleep(self._beat_ms / 1_000)
+            await anyio.sleep(self._heartbeat_interval_ms / 1_000)
             try:
-                for node in by_node(self._cluster.primary_of, self._hot.candidates()):
+                for node in group_by_node(self._cluster.primary_of, self._hot.candidates()):
                     await self._link(node)
             except ClusterError as exc:
                 log.info("failed to query a server for hot keys: %s", exc)
@@ -186,7 +192,7 @@ class AsyncNearCache(NearState):
         self._lock = anyio.Lock()  # a lock from an earlier block may belong to another async library
         self._tasks = await anyio.create_task_group().__aenter__()
         if self._hot.reads:
-            self._tasks.start_soon(self._meet)
+            self._tasks.start_soon(self._connect_to_candidates)
         return self
 
     async def __aexit__(self, *exc_info: Any) -> None:

@@ -14,21 +14,21 @@ WINDOW_MS: Final = 1_000
 COUNTED_MAX: Final = 10_000
 """Maximum number of keys counted per window. A hot key will be among the first keys seen."""
 
-TELL: Final = ("HOTKEYS", "TOP", "READS", "COUNT", "100")
+HOT_KEYS_COMMAND: Final = ("HOTKEYS", "TOP", "READS", "COUNT", "100")
 """Queries a server for its most frequently read keys, across all clients."""
-TOLD_MS: Final = 60_000
+REPORT_TTL_MS: Final = 60_000
 """How long a key that a server reported stays hot. Once clients cache it, the server sees fewer reads
 of it.
 """
-TOLD_MAX: Final = 1_000
-ASKING_SHARE: Final = 100
+REPORTS_MAX: Final = 1_000
+CANDIDATE_DIVISOR: Final = 100
 """A process that reads a key at 1/100 of the hot threshold queries the server for the key's total read
 rate.
 """
 
 
 @attrs.frozen
-class Told:
+class HotKeyReport:
     """A server's report of a hot key: when the report expires, and the key's writes per second."""
 
     until_ms: int
@@ -45,9 +45,9 @@ class HotKeys:
     def __init__(self, reads: int = HOT_READS_DEFAULT) -> None:
         self.reads: Final = reads
         self._counts: dict[str, int] = {}
-        self._before: Mapping[str, int] = {}
-        self._last: frozenset[str] = frozenset()
-        self._told: dict[str, Told] = {}
+        self._previous_counts: Mapping[str, int] = {}
+        self._previous_hot: frozenset[str] = frozenset()
+        self._reports: dict[str, HotKeyReport] = {}
         self._end_ms = 0
 
     def count(self, key: str, now_ms: int) -> bool:
@@ -58,69 +58,73 @@ class HotKeys:
             return True
         if now_ms >= self._end_ms:
             recent = now_ms < self._end_ms + WINDOW_MS
-            self._last = self.hot() if recent else frozenset()
-            self._before = self._counts if recent else {}
+            self._previous_hot = self.hot() if recent else frozenset()
+            self._previous_counts = self._counts if recent else {}
             self._counts, self._end_ms = {}, now_ms + WINDOW_MS
         counts = self._counts
         count = counts.get(key, 0) + 1
         if count > 1 or len(counts) < COUNTED_MAX:
             counts[key] = count
-        return count > self.reads or key in self._last or (bool(self._told) and self.is_told(key, now_ms))
+        return (
+            count > self.reads
+            or key in self._previous_hot
+            or (bool(self._reports) and self.is_reported(key, now_ms))
+        )
 
     def hot(self) -> frozenset[str]:
         """Return the hot keys of the current window."""
         return frozenset(key for key, count in list(self._counts.items()) if count > self.reads)
 
-    def is_told(self, key: str, now_ms: int) -> bool:
+    def is_reported(self, key: str, now_ms: int) -> bool:
         """Return whether a server reported the key as hot and this process reads it often enough to
         cache it.
         """
-        told = self._told.get(key)
-        if told is None or now_ms >= told.until_ms:
+        report = self._reports.get(key)
+        if report is None or now_ms >= report.until_ms:
             return False
         # Each write invalidates the local copy, and replacing it costs two reads.
-        return self._reads_of(key) > 2 * told.writes_per_s
+        return self._reads_of(key) > 2 * report.writes_per_s
 
     def _reads_of(self, key: str) -> int:
-        return max(self._counts.get(key, 0), self._before.get(key, 0))
+        return max(self._counts.get(key, 0), self._previous_counts.get(key, 0))
 
     def candidates(self) -> list[str]:
         """Return the keys that this process reads often enough to query their total read rate."""
         if not self.reads:
             return []
-        counted = {**self._before, **dict(list(self._counts.items()))}
+        counted = {**self._previous_counts, **dict(list(self._counts.items()))}
         return [key for key in counted if self.is_candidate(key)]
 
     def is_candidate(self, key: str) -> bool:
         """Return whether this process reads the key often enough to query its total read rate."""
-        return self._reads_of(key) * ASKING_SHARE > self.reads
+        return self._reads_of(key) * CANDIDATE_DIVISOR > self.reads
 
-    def learn(self, reply: Iterable[Any], now_ms: int) -> None:
-        """Record a server's reply to :data:`TELL`."""
-        for said in reply:
-            fields = {_text(name): value for name, value in _pairs(said)}
+    def record_reports(self, reply: Iterable[Any], now_ms: int) -> None:
+        """Record a server's reply to :data:`HOT_KEYS_COMMAND`."""
+        for item in reply:
+            fields = {_text(name): value for name, value in _pairs(item)}
             if fields["reads-per-second"] > self.reads:
                 key = _text(fields["key"])
-                self._told.pop(key, None)
-                self._told[key] = Told(now_ms + TOLD_MS, fields["writes-per-second"])
+                self._reports.pop(key, None)
+                self._reports[key] = HotKeyReport(now_ms + REPORT_TTL_MS, fields["writes-per-second"])
         # The dict is ordered from least to most recently reported.
-        excess = len(self._told) - TOLD_MAX
-        for number, (key, told) in enumerate(list(self._told.items())):
-            if number < excess or told.until_ms <= now_ms:
-                self._told.pop(key, None)
+        excess = len(self._reports) - REPORTS_MAX
+        for number, (key, report) in enumerate(list(self._reports.items())):
+            if number < excess or report.until_ms <= now_ms:
+                self._reports.pop(key, None)
 
-    def told_len(self, now_ms: int) -> int:
+    def reported_count(self, now_ms: int) -> int:
         """Return the number of keys that are hot because a server reported them."""
-        return sum(told.until_ms > now_ms for told in list(self._told.values()))
+        return sum(report.until_ms > now_ms for report in list(self._reports.values()))
 
 
-def _text(said: Any) -> str:
-    return encode(said).decode("utf-8", "surrogateescape")
+def _text(item: Any) -> str:
+    return encode(item).decode("utf-8", "surrogateescape")
 
 
-def _pairs(said: Any) -> Iterable[tuple[Any, Any]]:
+def _pairs(item: Any) -> Iterable[tuple[Any, Any]]:
     """Return the items of a map reply, which is a flat list in RESP2."""
-    if isinstance(said, Mapping):
-        return said.items()
-    fields: Sequence[Any] = said
+    if isinstance(item, Mapping):
+        return item.items()
+    fields: Sequence[Any] = item
     return zip(fields[::2], fields[1::2], strict=True)

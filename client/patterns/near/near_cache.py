@@ -17,7 +17,14 @@ from pycluster.client.address import Address
 from pycluster.client.cluster import Cluster
 from pycluster.client.connections.dedicated import DedicatedConnection
 from pycluster.client.errors import ClusterError, ConnectionLostError, ResponseError
-from pycluster.client.patterns.near.state import TRACK, Decode, Health, NearSettings, NearState, by_node
+from pycluster.client.patterns.near.state import (
+    TRACKING_COMMAND,
+    Decode,
+    Health,
+    NearSettings,
+    NearState,
+    group_by_node,
+)
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.runtime import clock
 
@@ -28,7 +35,7 @@ _near_caches: weakref.WeakSet[NearCache] = weakref.WeakSet()
 
 
 @attrs.define(eq=False)
-class Link:
+class TrackingConnection:
     """A client tracking connection, on which a server sends invalidations for the keys read through it."""
 
     connection: DedicatedConnection
@@ -58,18 +65,18 @@ class NearCache(NearState):
         super().__init__(**settings)
         self._cluster = cluster
         self._thread: threading.Thread | None = None
-        self._begin()
+        self._init_connections()
         _near_caches.add(self)
 
-    def _begin(self) -> None:
-        self._links: dict[Address, Link] = {}
+    def _init_connections(self) -> None:
+        self._links: dict[Address, TrackingConnection] = {}
         self._lock = threading.Lock()
-        self._wake, self._woken = socket.socketpair()
+        self._wakeup_sender, self._wakeup_receiver = socket.socketpair()
 
     def reset_after_fork(self) -> None:
         """Drop the connections in a forked child. The parent still uses them, and their thread is gone."""
         self._store.restart()
-        self._begin()
+        self._init_connections()
         if self._thread is not None:
             self._start()
 
@@ -88,35 +95,35 @@ class NearCache(NearState):
         """
         if self._thread is None:
             return
-        copy, kept = self._store.expect(keys), False
+        entry, stored = self._store.reserve(keys), False
         try:
             now_ms = clock.monotonic_ms()
             values, healths = self._read(keys)
-            made = decode(values)
-            if made is not None:
-                self._store.put(copy, made[0], self._until_ns(made[1], now_ms, healths))
-                kept = True
+            decoded = decode(values)
+            if decoded is not None:
+                self._store.put(entry, decoded[0], self._until_ns(decoded[1], now_ms, healths))
+                stored = True
         except ClusterError as exc:
             log.info("not caching %s locally: %s", keys[0], exc)
         finally:
-            if not kept:
-                self._store.abandon(copy)
+            if not stored:
+                self._store.abandon(entry)
 
     def _read(self, keys: Sequence[str]) -> tuple[list[Any], list[Health]]:
         values: list[Any] = [None] * len(keys)
         healths = []
-        for node, positions in by_node(self._cluster.primary_of, keys).items():
+        for node, positions in group_by_node(self._cluster.primary_of, keys).items():
             link = self._link(node)
             healths.append(link.health)
             try:
                 with link.lock:
                     link.check()
                     replies = link.connection.execute_many([("GET", keys[at]) for at in positions])
-                    self._take_pushes(link)
+                    self._drain_pushes(link)
             except ResponseError:
                 raise
             except ClusterError:
-                self._lose(node, link)
+                self._disconnect(node, link)
                 raise
             for position, reply in zip(positions, replies, strict=True):
                 if isinstance(reply, Exception):
@@ -124,22 +131,24 @@ class NearCache(NearState):
                 values[position] = reply
         return values, healths
 
-    def _link(self, node: Address) -> Link:
+    def _link(self, node: Address) -> TrackingConnection:
         with self._lock:
             link = self._links.get(node)
             if link is None:
                 now_ms = clock.monotonic_ms()
                 connection = self._cluster.dedicated(node=node, protocol=3)  # invalidations are push messages
-                tracking, *beat = connection.execute_many([TRACK, *self._question(None, now_ms)])
+                tracking, *heartbeat_replies = connection.execute_many(
+                    [TRACKING_COMMAND, *self._heartbeat_commands(None, now_ms)]
+                )
                 tracks = connection.protocol == 3 and not isinstance(tracking, Exception)
-                link = Link(connection, Health(tracks, now_ms))
-                self._take_beat(link.health, beat, now_ms)
+                link = TrackingConnection(connection, Health(tracks, now_ms))
+                self._handle_heartbeat(link.health, heartbeat_replies, now_ms)
                 self._links[node] = link
-                self._heard([one.health for one in self._links.values()])
-                self._wake.send(b"w")
+                self._extend_validity([one.health for one in self._links.values()])
+                self._wakeup_sender.send(b"w")
             return link
 
-    def _lose(self, node: Address, link: Link) -> None:
+    def _disconnect(self, node: Address, link: TrackingConnection) -> None:
         """Drop the connection and all local copies, because invalidations may have been missed."""
         with self._lock:
             if self._links.get(node) is link:
@@ -151,57 +160,57 @@ class NearCache(NearState):
 
     # Invalidations and heartbeats.
 
-    def _take_pushes(self, link: Link) -> None:
+    def _drain_pushes(self, link: TrackingConnection) -> None:
         while (message := link.connection.next_push(0)) is not None:
-            self._take_push(message)
+            self._handle_push(message)
 
     def _listen(self) -> None:
-        beat_ms = clock.monotonic_ms() + self._beat_ms
+        next_heartbeat_ms = clock.monotonic_ms() + self._heartbeat_interval_ms
         while self._thread is not None:
             links = dict(self._links)
             poller = select.poll()
-            poller.register(self._woken, select.POLLIN)
+            poller.register(self._wakeup_receiver, select.POLLIN)
             by_descriptor = {}
             for node, link in links.items():
                 descriptor = link.connection.fileno()
                 if descriptor >= 0:
                     by_descriptor[descriptor] = node, link
                     poller.register(descriptor, select.POLLIN)
-            for descriptor, _ in poller.poll(max(0, beat_ms - clock.monotonic_ms())):
+            for descriptor, _ in poller.poll(max(0, next_heartbeat_ms - clock.monotonic_ms())):
                 if descriptor in by_descriptor:
-                    self._hear(*by_descriptor[descriptor], beat=False)
+                    self._poll_link(*by_descriptor[descriptor], heartbeat=False)
                 else:
-                    self._woken.recv(64)
-            if clock.monotonic_ms() >= beat_ms:
-                beat_ms = clock.monotonic_ms() + self._beat_ms
+                    self._wakeup_receiver.recv(64)
+            if clock.monotonic_ms() >= next_heartbeat_ms:
+                next_heartbeat_ms = clock.monotonic_ms() + self._heartbeat_interval_ms
                 for node, link in links.items():
-                    self._hear(node, link, beat=True)
-                self._meet()
+                    self._poll_link(node, link, heartbeat=True)
+                self._connect_to_candidates()
                 with self._lock:
                     if self._links:
-                        self._heard([link.health for link in self._links.values()])
+                        self._extend_validity([link.health for link in self._links.values()])
 
-    def _meet(self) -> None:
+    def _connect_to_candidates(self) -> None:
         """Connect to the servers whose keys this process reads often, to learn which of the keys are hot."""
         try:
-            for node in by_node(self._cluster.primary_of, self._hot.candidates()):
+            for node in group_by_node(self._cluster.primary_of, self._hot.candidates()):
                 self._link(node)
         except ClusterError as exc:
             log.info("failed to query a server for hot keys: %s", exc)
 
-    def _hear(self, node: Address, link: Link, *, beat: bool) -> None:
+    def _poll_link(self, node: Address, link: TrackingConnection, *, heartbeat: bool) -> None:
         try:
             with link.lock:
                 link.check()
-                if beat:
+                if heartbeat:
                     sent_ms = clock.monotonic_ms()
-                    question = self._question(link.health, sent_ms)
-                    replies = link.connection.execute_many(question, timeout_s=self._bound_ms / 1_000)
-                    self._take_beat(link.health, replies, sent_ms)
-                self._take_pushes(link)
+                    commands = self._heartbeat_commands(link.health, sent_ms)
+                    replies = link.connection.execute_many(commands, timeout_s=self._bound_ms / 1_000)
+                    self._handle_heartbeat(link.health, replies, sent_ms)
+                self._drain_pushes(link)
         except ClusterError as exc:
             log.warning("clearing the near cache after a tracking connection failed: %s", exc)
-            self._lose(node, link)
+            self._disconnect(node, link)
 
     def __enter__(self) -> Self:
         self._cluster.__enter__()
@@ -214,11 +223,11 @@ class NearCache(NearState):
 
     def __exit__(self, *exc_info: object) -> None:
         thread, self._thread = self._thread, None
-        self._wake.send(b"w")
+        self._wakeup_sender.send(b"w")
         if thread is not None:
             thread.join()
         for node, link in list(self._links.items()):
-            self._lose(node, link)
+            self._disconnect(node, link)
 
 
 def _reset_after_fork() -> None:

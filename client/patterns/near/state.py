@@ -9,7 +9,7 @@ import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.errors import ResponseError, UsageError
-from pycluster.client.patterns.near.hot_keys import HOT_READS_DEFAULT, TELL, HotKeys
+from pycluster.client.patterns.near.hot_keys import HOT_KEYS_COMMAND, HOT_READS_DEFAULT, HotKeys
 from pycluster.client.patterns.near.store import NearStore
 from pycluster.client.patterns.steps.durations import Duration, milliseconds
 from pycluster.client.protocol.resp import encode
@@ -17,14 +17,14 @@ from pycluster.runtime import clock
 
 SIZE_MAX_DEFAULT: Final = 10_000
 BOUND_DEFAULT_S: Final = 5.0
-BEATS_PER_BOUND: Final = 4
+HEARTBEATS_PER_BOUND: Final = 4
 NS_PER_MS: Final = 1_000_000
 FOREVER_MS: Final = 2**62
-TELL_INTERVAL_MS: Final = 1_000
+HOT_KEYS_INTERVAL_MS: Final = 1_000
 """Minimum interval between hot key queries to a server."""
 
-TRACK: Final = ("CLIENT", "TRACKING", "ON")
-BEAT: Final = ("CLUSTER", "INFO")
+TRACKING_COMMAND: Final = ("CLIENT", "TRACKING", "ON")
+HEARTBEAT_COMMAND: Final = ("CLUSTER", "INFO")
 """The heartbeat command. A reply shows that the server is alive, and its epoch changes when slots move."""
 
 Decode: TypeAlias = Callable[[Sequence[Any]], tuple[Callable[[], Any], int | None] | None]
@@ -47,18 +47,18 @@ class Health:
 
     Attributes:
         tracks: Whether the server sends invalidations. If not, local copies expire after the staleness bound.
-        heard_ms: When the last acknowledged heartbeat was sent.
+        last_heartbeat_ms: When the last acknowledged heartbeat was sent.
         epoch: The cluster epoch that the server last reported.
-        tells: Whether the server reports hot keys. Only pycluster does, and only to users allowed to run
+        reports_hot_keys: Whether the server reports hot keys. Only pycluster does, and only to users allowed to run
             ``HOTKEYS TOP``.
-        told_ms: When the server was last queried for hot keys.
+        last_query_ms: When the server was last queried for hot keys.
     """
 
     tracks: bool
-    heard_ms: int
+    last_heartbeat_ms: int
     epoch: str = ""
-    tells: bool = True
-    told_ms: int = -TELL_INTERVAL_MS
+    reports_hot_keys: bool = True
+    last_query_ms: int = -HOT_KEYS_INTERVAL_MS
 
 
 @attrs.frozen(kw_only=True)
@@ -104,7 +104,7 @@ class NearState:
         """
         self._bound_ms = milliseconds(bound, "bound")
         self._hot = HotKeys(hot_reads)
-        self._beat_ms = max(1, self._bound_ms // BEATS_PER_BOUND)
+        self._heartbeat_interval_ms = max(1, self._bound_ms // HEARTBEATS_PER_BOUND)
         self._links: Mapping[Address, Any] = {}
 
     @property
@@ -113,8 +113,8 @@ class NearState:
         healths = [link.health for link in list(self._links.values())]
         return NearCounts(
             copies=len(self._store),
-            told=self._hot.told_len(clock.monotonic_ms()),
-            silent=sum(not health.tells for health in healths),
+            told=self._hot.reported_count(clock.monotonic_ms()),
+            silent=sum(not health.reports_hot_keys for health in healths),
         )
 
     def is_hot(self, key: str) -> bool:
@@ -132,21 +132,21 @@ class NearState:
     def __len__(self) -> int:
         return len(self._store)
 
-    def _until_ns(self, good_ms: int | None, now_ms: int, healths: Iterable[Health]) -> int:
+    def _until_ns(self, valid_ms: int | None, now_ms: int, healths: Iterable[Health]) -> int:
         """Return the expiry time of a local copy that was read from these servers."""
         ends_ms = [] if all(health.tracks for health in healths) else [now_ms + self._bound_ms]
-        if good_ms is not None:
-            ends_ms.append(now_ms + good_ms)
+        if valid_ms is not None:
+            ends_ms.append(now_ms + valid_ms)
         return min(ends_ms, default=FOREVER_MS) * NS_PER_MS
 
-    def _heard(self, healths: Iterable[Health]) -> None:
+    def _extend_validity(self, healths: Iterable[Health]) -> None:
         """Extend the validity of all local copies to the oldest acknowledged heartbeat plus the staleness
         bound.
         """
-        heard_ms = min(health.heard_ms for health in healths)
-        self._store.good_until_ns = (heard_ms + self._bound_ms) * NS_PER_MS
+        last_heartbeat_ms = min(health.last_heartbeat_ms for health in healths)
+        self._store.valid_until_ns = (last_heartbeat_ms + self._bound_ms) * NS_PER_MS
 
-    def _take_push(self, message: Sequence[Any]) -> None:
+    def _handle_push(self, message: Sequence[Any]) -> None:
         """Handle an invalidation message for specific keys or for all keys."""
         if len(message) == 2 and message[0] in (b"invalidate", "invalidate"):
             if message[1] is None:
@@ -154,29 +154,31 @@ class NearState:
             else:
                 self._store.drop([encode(key).decode("utf-8", "surrogateescape") for key in message[1]])
 
-    def _question(self, health: Health | None, now_ms: int) -> list[Sequence[str]]:
+    def _heartbeat_commands(self, health: Health | None, now_ms: int) -> list[Sequence[str]]:
         """Return the commands of one heartbeat, including a hot key query if one is due."""
-        is_due = health is None or (health.tells and now_ms - health.told_ms >= TELL_INTERVAL_MS)
-        return [BEAT, TELL] if is_due and self._hot.reads else [BEAT]
+        is_due = health is None or (
+            health.reports_hot_keys and now_ms - health.last_query_ms >= HOT_KEYS_INTERVAL_MS
+        )
+        return [HEARTBEAT_COMMAND, HOT_KEYS_COMMAND] if is_due and self._hot.reads else [HEARTBEAT_COMMAND]
 
-    def _take_beat(self, health: Health, replies: Sequence[Any], sent_ms: int) -> None:
+    def _handle_heartbeat(self, health: Health, replies: Sequence[Any], sent_ms: int) -> None:
         """Handle the replies to a heartbeat.
 
         A new epoch clears the cache, because the server may have stopped tracking keys whose slots moved.
         """
         reply, *told = replies
         if told:
-            health.told_ms, health.tells = sent_ms, not isinstance(told[0], Exception)
-            if health.tells:
-                self._hot.learn(told[0], sent_ms)
+            health.last_query_ms, health.reports_hot_keys = sent_ms, not isinstance(told[0], Exception)
+            if health.reports_hot_keys:
+                self._hot.record_reports(told[0], sent_ms)
         text = "" if isinstance(reply, ResponseError) else encode(reply).decode("utf-8", "replace")
         epoch = text.partition("cluster_current_epoch:")[2].partition("\r")[0]
         if health.epoch and epoch != health.epoch:
             self._store.clear()
-        health.epoch, health.heard_ms = epoch, sent_ms
+        health.epoch, health.last_heartbeat_ms = epoch, sent_ms
 
 
-def by_node(primary_of: Callable[[str], Address], keys: Sequence[str]) -> dict[Address, list[int]]:
+def group_by_node(primary_of: Callable[[str], Address], keys: Sequence[str]) -> dict[Address, list[int]]:
     """Group the indexes of ``keys`` by the primary that serves each key."""
     found: dict[Address, list[int]] = {}
     for position, key in enumerate(keys):

@@ -13,16 +13,16 @@ from pycluster.runtime import clock
 MISSING: Final = object()
 """Sentinel for a miss, because None is a valid value."""
 
-_SHARED: Final = frozenset({str, int, float, bool, bytes, type(None)})
+_IMMUTABLE: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
 
 @attrs.define(eq=False)
-class Copy:
+class NearEntry:
     """A local copy of a value, or a placeholder for a value that is being read.
 
     Attributes:
         keys: The value's key, followed by the keys it depends on. A change to any of them invalidates it.
-        make: Builds a new instance of a mutable value, which callers must not share.
+        factory: Builds a new instance of a mutable value, which callers must not share.
         value: The value itself, if it is immutable.
         until_ns: The expiry time on the monotonic clock.
         valid: False once any of the keys has changed since the read started.
@@ -30,7 +30,7 @@ class Copy:
     """
 
     keys: Sequence[str]
-    make: Callable[[], Any] | None = None
+    factory: Callable[[], Any] | None = None
     value: Any = None
     until_ns: int = 0
     valid: bool = True
@@ -44,7 +44,7 @@ class NearStore:
         size_max: The maximum number of copies.
 
     Attributes:
-        good_until_ns: Until this time, heartbeats from all servers guarantee that no copy exceeds the
+        valid_until_ns: Until this time, heartbeats from all servers guarantee that no copy exceeds the
             staleness bound.
     """
 
@@ -54,95 +54,95 @@ class NearStore:
 
     def restart(self) -> None:
         """Reset to empty, disregarding work started by other threads or before a fork."""
-        self.good_until_ns = 0
-        self._copies: dict[str, Copy] = {}
-        self._by_key: dict[str, set[Copy]] = {}
+        self.valid_until_ns = 0
+        self._entries: dict[str, NearEntry] = {}
+        self._by_key: dict[str, set[NearEntry]] = {}
         self._lock = threading.Lock()
 
     def get(self, key: str, read_clock: Callable[[], int] = clock.monotonic_ns) -> Any:
         """Return the value of a key, or :data:`MISSING`."""
-        copy = self._copies.get(key)
-        if copy is None:
+        entry = self._entries.get(key)
+        if entry is None:
             return MISSING
         now_ns = read_clock()
-        if now_ns >= copy.until_ns or now_ns >= self.good_until_ns:
+        if now_ns >= entry.until_ns or now_ns >= self.valid_until_ns:
             return MISSING
-        copy.used = True
-        return copy.value if copy.make is None else copy.make()
+        entry.used = True
+        return entry.value if entry.factory is None else entry.factory()
 
-    def expect(self, keys: Sequence[str]) -> Copy:
+    def reserve(self, keys: Sequence[str]) -> NearEntry:
         """Register a placeholder before reading ``keys``, so that invalidations during the read are not
         missed.
         """
-        copy = Copy(keys)
+        entry = NearEntry(keys)
         with self._lock:
             for key in keys:
-                self._by_key.setdefault(key, set()).add(copy)
-        return copy
+                self._by_key.setdefault(key, set()).add(entry)
+        return entry
 
-    def put(self, copy: Copy, make: Callable[[], Any], until_ns: int) -> None:
+    def put(self, entry: NearEntry, factory: Callable[[], Any], until_ns: int) -> None:
         """Fill a placeholder, unless it has been invalidated since it was registered."""
-        value = make()
-        if type(value) in _SHARED:
-            copy.value = value
+        value = factory()
+        if type(value) in _IMMUTABLE:
+            entry.value = value
         else:
-            copy.make = make
-        copy.until_ns = until_ns
+            entry.factory = factory
+        entry.until_ns = until_ns
         with self._lock:
-            if not copy.valid:
+            if not entry.valid:
                 return
-            key = copy.keys[0]
-            previous = self._copies.pop(key, None)
+            key = entry.keys[0]
+            previous = self._entries.pop(key, None)
             if previous is not None:
-                self._forget(previous)
-            while len(self._copies) >= self._size_max:
-                self._make_room()
-            self._copies[key] = copy
+                self._unregister(previous)
+            while len(self._entries) >= self._size_max:
+                self._evict_one()
+            self._entries[key] = entry
 
-    def abandon(self, copy: Copy) -> None:
+    def abandon(self, entry: NearEntry) -> None:
         """Remove a placeholder that will not be filled."""
         with self._lock:
-            self._forget(copy)
+            self._unregister(entry)
 
     def drop(self, keys: Iterable[str]) -> None:
         """Invalidate the copies that depend on any of ``keys``."""
         with self._lock:
             for key in keys:
-                for copy in list(self._by_key.get(key, ())):
-                    self._forget(copy)
-                    if self._copies.get(copy.keys[0]) is copy:
-                        del self._copies[copy.keys[0]]
+                for entry in list(self._by_key.get(key, ())):
+                    self._unregister(entry)
+                    if self._entries.get(entry.keys[0]) is entry:
+                        del self._entries[entry.keys[0]]
 
     def clear(self) -> None:
         """Invalidate all copies and placeholders."""
         with self._lock:
-            for copies in self._by_key.values():
-                for copy in copies:
-                    copy.valid = False
+            for entries in self._by_key.values():
+                for entry in entries:
+                    entry.valid = False
             self._by_key.clear()
-            self._copies.clear()
+            self._entries.clear()
 
     def __len__(self) -> int:
-        return len(self._copies)
+        return len(self._entries)
 
-    def _make_room(self) -> None:
+    def _evict_one(self) -> None:
         """Evict one copy with the second-chance algorithm: the oldest that has not been read recently."""
-        for _ in range(len(self._copies)):
-            key = next(iter(self._copies))
-            copy = self._copies.pop(key)
-            if not copy.used:
+        for _ in range(len(self._entries)):
+            key = next(iter(self._entries))
+            entry = self._entries.pop(key)
+            if not entry.used:
                 break
-            copy.used = False
-            self._copies[key] = copy
+            entry.used = False
+            self._entries[key] = entry
         else:
-            copy = self._copies.pop(next(iter(self._copies)))
-        self._forget(copy)
+            entry = self._entries.pop(next(iter(self._entries)))
+        self._unregister(entry)
 
-    def _forget(self, copy: Copy) -> None:
-        copy.valid = False
-        for key in copy.keys:
-            copies = self._by_key.get(key)
-            if copies is not None:
-                copies.discard(copy)
-                if not copies:
+    def _unregister(self, entry: NearEntry) -> None:
+        entry.valid = False
+        for key in entry.keys:
+            entries = self._by_key.get(key)
+            if entries is not None:
+                entries.discard(entry)
+                if not entries:
                     del self._by_key[key]

@@ -8,11 +8,11 @@ from typing import Any, Final
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.errors import ResponseError, UsageError
-from pycluster.client.patterns.near.hot_keys import TELL, HotKeys
+from pycluster.client.patterns.near.hot_keys import HOT_KEYS_COMMAND, HotKeys
 from pycluster.client.patterns.spreading.counts import SpreadCounts
-from pycluster.client.patterns.steps.async_shell import AsyncShell
+from pycluster.client.patterns.steps.async_shell import AsyncDriver
 from pycluster.client.patterns.steps.durations import Duration, milliseconds
-from pycluster.client.patterns.steps.steps import Ask, AskAll, Steps, read, write
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read, write
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
@@ -21,12 +21,12 @@ from pycluster.runtime import clock
 log = logging.getLogger(__name__)
 
 COPIES_DEFAULT = 8
-COPY_MS: Final = 5_000
+COPY_TTL_MS: Final = 5_000
 """TTL of an on-demand copy of a hot key. It is short because the copy may have been made just before a
 write.
 """
-ASK_INTERVAL_MS: Final = 1_000
-SILENCE_MS: Final = 60_000
+QUERY_INTERVAL_MS: Final = 1_000
+QUERY_BACKOFF_MS: Final = 60_000
 """Delay before retrying a server that does not report hot keys. It may have been replaced by then."""
 
 
@@ -38,12 +38,12 @@ class _Spread:
             raise UsageError("copies must be at least 1, and hot_reads at least 0")
         self._copies = copies
         self._hot = HotKeys(hot_reads)
-        self._asked_ms = -ASK_INTERVAL_MS
-        self._silent = 0
+        self._last_query_ms = -QUERY_INTERVAL_MS
+        self._failed_queries = 0
 
     @property
     def counts(self) -> SpreadCounts:
-        return SpreadCounts(told=self._hot.told_len(clock.monotonic_ms()), silent=self._silent)
+        return SpreadCounts(told=self._hot.reported_count(clock.monotonic_ms()), silent=self._failed_queries)
 
     def key(self, key: str, copy: int) -> str:
         """Return the key of one copy. Its hash tag spreads the copies across slots."""
@@ -51,23 +51,23 @@ class _Spread:
         return f"{{{tag}}}:{key}"
 
     def get(self, key: str) -> Steps[bytes | None]:
-        home, has_copies = self.key(key, 0), True
+        source_key, has_copies = self.key(key, 0), True
         if self._hot.reads:
-            has_copies = yield from self._is_hot(home)
-        name = self.key(key, int(clock.random_share() * self._copies)) if has_copies else home
-        value: bytes | None = yield Ask(read("GET", name))
-        if value is None and self._hot.reads and name != home:
-            value = yield from self._copy(home, name)
+            has_copies = yield from self._is_hot(source_key)
+        name = self.key(key, int(clock.random_share() * self._copies)) if has_copies else source_key
+        value: bytes | None = yield Send(read("GET", name))
+        if value is None and self._hot.reads and name != source_key:
+            value = yield from self._copy(source_key, name)
         return value
 
     def set(self, key: str, value: Argument, ttl: Duration) -> Steps[None]:
         ttl_ms = milliseconds(ttl, "ttl")
         names = self._names(key)
         if self._hot.reads:
-            yield from self._everywhere([write("SET", names[0], value, "PX", ttl_ms, repeatable=True)])
-            yield from self._everywhere([write("UNLINK", name, repeatable=True) for name in names[1:]])
+            yield from self._write_all([write("SET", names[0], value, "PX", ttl_ms, repeatable=True)])
+            yield from self._write_all([write("UNLINK", name, repeatable=True) for name in names[1:]])
             return
-        yield from self._everywhere(
+        yield from self._write_all(
             [write("SET", name, value, "PX", ttl_ms, repeatable=True) for name in names]
         )
 
@@ -75,14 +75,14 @@ class _Spread:
         names = self._names(key)
         if self._hot.reads:
             # Delete the source key first, so that no new copies are made from it.
-            yield from self._everywhere([write("UNLINK", names.pop(0), repeatable=True)])
-        yield from self._everywhere([write("UNLINK", name, repeatable=True) for name in names])
+            yield from self._write_all([write("UNLINK", names.pop(0), repeatable=True)])
+        yield from self._write_all([write("UNLINK", name, repeatable=True) for name in names])
 
     def _names(self, key: str) -> list[str]:
         return [self.key(key, copy) for copy in range(self._copies)]
 
-    def _everywhere(self, requests: list[Any]) -> Steps[None]:
-        failed = [reply for reply in (yield AskAll(requests)) if isinstance(reply, Exception)]
+    def _write_all(self, requests: list[Any]) -> Steps[None]:
+        failed = [reply for reply in (yield SendAll(requests)) if isinstance(reply, Exception)]
         if failed:
             failed[0].add_note(
                 f"{len(failed)} of {len(requests)} copies could not be updated and may be stale"
@@ -91,32 +91,34 @@ class _Spread:
 
     # On-demand copies, for hot keys only.
 
-    def _is_hot(self, home: str) -> Steps[bool]:
+    def _is_hot(self, source_key: str) -> Steps[bool]:
         """Count a read and return whether the key is hot. Periodically queries the server for its hot
         keys.
         """
         now_ms = clock.monotonic_ms()
-        if self._hot.count(home, now_ms):
+        if self._hot.count(source_key, now_ms):
             return True
-        if now_ms - self._asked_ms < ASK_INTERVAL_MS or not self._hot.is_candidate(home):
+        if now_ms - self._last_query_ms < QUERY_INTERVAL_MS or not self._hot.is_candidate(source_key):
             return False
-        self._asked_ms = now_ms
+        self._last_query_ms = now_ms
         try:
-            self._hot.learn((yield Ask(Request(TELL, home, Access.IDEMPOTENT, binary=True))), now_ms)
+            self._hot.record_reports(
+                (yield Send(Request(HOT_KEYS_COMMAND, source_key, Access.IDEMPOTENT, binary=True))), now_ms
+            )
         except ResponseError as exc:
-            self._silent += 1
-            self._asked_ms = now_ms + SILENCE_MS
+            self._failed_queries += 1
+            self._last_query_ms = now_ms + QUERY_BACKOFF_MS
             log.info("failed to query a server for hot keys: %s", exc)
-        return self._hot.is_told(home, now_ms)
+        return self._hot.is_reported(source_key, now_ms)
 
-    def _copy(self, home: str, name: str) -> Steps[bytes | None]:
+    def _copy(self, source_key: str, name: str) -> Steps[bytes | None]:
         """Create a missing or expired copy from the source key, and return the value."""
-        value, left_ms = yield AskAll([read("GET", home), read("PTTL", home)])
-        for reply in (value, left_ms):
+        value, remaining_ms = yield SendAll([read("GET", source_key), read("PTTL", source_key)])
+        for reply in (value, remaining_ms):
             if isinstance(reply, Exception):
                 raise reply
-        if value is not None and left_ms > 0:
-            yield Ask(write("SET", name, value, "PX", min(left_ms, COPY_MS), repeatable=True))
+        if value is not None and remaining_ms > 0:
+            yield Send(write("SET", name, value, "PX", min(remaining_ms, COPY_TTL_MS), repeatable=True))
         found: bytes | None = value
         return found
 
@@ -136,7 +138,7 @@ class AsyncSpreadKeys:
     def __init__(
         self, cluster: AsyncCluster[Any], copies: int = COPIES_DEFAULT, *, hot_reads: int = 0
     ) -> None:
-        self._shell, self._steps = AsyncShell(cluster), _Spread(copies, hot_reads)
+        self._driver, self._steps = AsyncDriver(cluster), _Spread(copies, hot_reads)
 
     @property
     def counts(self) -> SpreadCounts:
@@ -145,14 +147,14 @@ class AsyncSpreadKeys:
 
     async def get(self, key: str) -> bytes | None:
         """Return the value from a random copy."""
-        return await self._shell.run(self._steps.get(key))
+        return await self._driver.run(self._steps.get(key))
 
     async def set(self, key: str, value: Argument, ttl: Duration) -> None:
         """Set all copies. On failure, a note on the exception states how many may be stale until they
         expire.
         """
-        await self._shell.run(self._steps.set(key, value, ttl))
+        await self._driver.run(self._steps.set(key, value, ttl))
 
     async def delete(self, key: str) -> None:
         """Delete all copies."""
-        await self._shell.run(self._steps.delete(key))
+        await self._driver.run(self._steps.delete(key))

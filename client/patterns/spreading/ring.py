@@ -13,8 +13,8 @@ from pycluster.client.errors import UsageError
 N = TypeVar("N")
 
 POINTS_PER_NODE: Final = 150
-_CIRCLE: Final = 2**64
-_STARTS: Final = struct.Struct(">3Q").unpack
+_RING_SIZE: Final = 2**64
+_unpack_probes: Final = struct.Struct(">3Q").unpack
 
 
 class Ring(Generic[N]):
@@ -80,12 +80,12 @@ class Ring(Generic[N]):
     def _position(self, key: str | bytes) -> int:
         """Return the index of the point that owns ``key``."""
         hashes, data = self._hashes, key.encode("utf-8", "surrogateescape") if isinstance(key, str) else key
-        nearest, found = _CIRCLE, 0
-        for start in _STARTS(hashlib.blake2b(data, digest_size=24).digest()):
+        nearest, found = _RING_SIZE, 0
+        for start in _unpack_probes(hashlib.blake2b(data, digest_size=24).digest()):
             index = bisect_right(hashes, start)
-            way = hashes[index] - start if index < len(hashes) else hashes[0] + _CIRCLE - start
-            if way < nearest:
-                nearest, found = way, index % len(hashes)
+            distance = hashes[index] - start if index < len(hashes) else hashes[0] + _RING_SIZE - start
+            if distance < nearest:
+                nearest, found = distance, index % len(hashes)
         return found
 
 

@@ -14,7 +14,7 @@ from pycluster.client.patterns.spreading.ring import Ring
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.runtime import clock
 
-DOWN_MS: Final = 1_000
+DOWN_BACKOFF_MS: Final = 1_000
 """How long an unreachable server is skipped before it is tried again."""
 
 
@@ -59,7 +59,7 @@ class RingClient:
 
     def get(self, key: Argument) -> bytes | None:
         """Return the value of ``key``, or None if no reachable server has it."""
-        for value in self._each(key, "GET", key):
+        for value in self._execute_on_copies(key, "GET", key):
             if value is not None:
                 result: bytes = value
                 return result
@@ -67,7 +67,7 @@ class RingClient:
 
     def set(self, key: Argument, value: Argument, *, ex: int | None = None) -> None:
         """Set a key on all its servers, with an expiry of ``ex`` seconds."""
-        list(self._each(key, "SET", key, value, *(() if ex is None else ("EX", ex))))
+        list(self._execute_on_copies(key, "SET", key, value, *(() if ex is None else ("EX", ex))))
 
     def delete(self, key: Argument) -> bool:
         """Delete a key and return whether it existed.
@@ -76,15 +76,15 @@ class RingClient:
         server returns. The key is still deleted on the reachable servers, including the one standing in for
         it.
         """
-        existed, answered, failed = False, 0, list[Exception]()
+        existed, reply_count, failed = False, 0, list[Exception]()
         for node in self.ring.nodes(encode(key), len(self.ring)):
             try:
                 existed |= bool(self._clients[node].execute("DEL", key, repeatable=True))
             except (NodeError, NoNodeReachableError, TimeoutError) as exc:
                 failed.append(exc)
                 continue
-            answered += 1
-            if answered == self._copies:
+            reply_count += 1
+            if reply_count == self._copies:
                 break
         if failed:
             raise failed[0]
@@ -94,7 +94,7 @@ class RingClient:
         """Execute a command whose first argument is a key, on the first reachable server for that key."""
         if len(args) < 2:
             raise UsageError("cannot route a command without a key; use client(key) to choose a server")
-        return next(self._each(args[1], *args))
+        return next(self._execute_on_copies(args[1], *args))
 
     def _servers_of(self, key: Argument) -> Iterator[Address]:
         """Return a key's servers clockwise, skipping those marked as down unless all of them are."""
@@ -104,24 +104,24 @@ class RingClient:
             nodes = [node for node in nodes if self._down_until_ms.get(node, 0) <= now_ms] or nodes
         return iter(nodes)
 
-    def _each(self, key: Argument, *command: Argument) -> Iterator[Any]:
+    def _execute_on_copies(self, key: Argument, *command: Argument) -> Iterator[Any]:
         """Run a command on ``copies`` servers and yield the replies. An unreachable server is replaced by the
         next.
         """
-        answered, failed = 0, list[tuple[Address, Exception]]()
+        reply_count, failed = 0, list[tuple[Address, Exception]]()
         for node in self._servers_of(key):
             try:
                 reply = self._clients[node].execute(*command)
             except (NodeError, NoNodeReachableError, TimeoutError) as exc:
-                self._down_until_ms[node] = clock.monotonic_ms() + DOWN_MS
+                self._down_until_ms[node] = clock.monotonic_ms() + DOWN_BACKOFF_MS
                 failed.append((node, exc))
                 continue
             self._down_until_ms.pop(node, None)
-            answered += 1
+            reply_count += 1
             yield reply
-            if answered == self._copies:
+            if reply_count == self._copies:
                 return
-        if not answered:
+        if not reply_count:
             raise NoNodeReachableError(failed) from failed[-1][1]
 
     def close(self) -> None:

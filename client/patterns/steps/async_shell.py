@@ -13,29 +13,29 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.errors import LoadTimeoutError
 from pycluster.client.patterns.steps.steps import (
-    Ask,
-    AskAll,
     InBackground,
     Load,
-    Pause,
     Renewal,
+    Send,
+    SendAll,
+    Sleep,
     Step,
     Steps,
     WaitFor,
 )
-from pycluster.client.routing.circuit_breaker import USING, Hurry, limit_s
+from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget, pipeline_timeout_s
 
 log = logging.getLogger(__name__)
 
 R = TypeVar("R")
 
-EACH_MAX: Final = 8
+UNPIPELINED_MAX: Final = 8
 """Above this number of commands, a pipeline is cheaper than individual commands."""
-CLOSING: Final = USING
+CLEANUP_LIMIT: Final = NORMAL_BUDGET
 """The time limit for cleanup commands of a cancelled task."""
 
 
-class AsyncShell:
+class AsyncDriver:
     """Executes steps for the tasks of one event loop.
 
     Args:
@@ -52,33 +52,35 @@ class AsyncShell:
         self,
         steps: Steps[R],
         loader: Callable[[], Awaitable[Any]] | None = None,
-        hurry: Hurry | None = None,
+        hurry: RetryBudget | None = None,
     ) -> R:
-        """Run ``steps`` to completion and return their result. See :meth:`BlockingShell.run`."""
+        """Run ``steps`` to completion and return their result. See :meth:`BlockingDriver.run`."""
         try:
             step = next(steps)
             while True:
                 try:
-                    if type(step) is Ask:
-                        answer = await self.client.run(step.request, step.hurry or hurry)
+                    if type(step) is Send:
+                        reply = await self.client.run(step.request, step.hurry or hurry)
                     else:
-                        answer = await self._do(step, loader, hurry)
+                        reply = await self._execute(step, loader, hurry)
                 except BaseException as exc:  # let the generator handle it and clean up
                     step = steps.throw(exc)
                 else:
-                    step = steps.send(answer)
+                    step = steps.send(reply)
         except StopIteration as stop:
             result: R = stop.value
             return result
 
-    async def _do(self, step: Step, loader: Callable[[], Awaitable[Any]] | None, hurry: Hurry | None) -> Any:
-        if isinstance(step, AskAll):
-            if step.any_order and len(step.requests) <= EACH_MAX:
+    async def _execute(
+        self, step: Step, loader: Callable[[], Awaitable[Any]] | None, hurry: RetryBudget | None
+    ) -> Any:
+        if isinstance(step, SendAll):
+            if step.any_order and len(step.requests) <= UNPIPELINED_MAX:
                 return await self.client.run_each(step.requests, hurry)
-            if not step.closing:
-                return await self._ask_all(step, hurry)
+            if not step.cleanup:
+                return await self._send_all(step, hurry)
             with anyio.CancelScope(shield=True):
-                return await self._ask_all(step, hurry or CLOSING)
+                return await self._send_all(step, hurry or CLEANUP_LIMIT)
         if isinstance(step, Load):
             assert loader is not None
             if step.timeout_ms is None:
@@ -91,7 +93,7 @@ class AsyncShell:
                 await step.event.wait()
                 return True
             return False
-        if isinstance(step, Pause):
+        if isinstance(step, Sleep):
             return await anyio.sleep(step.duration_ms / 1_000)
         assert isinstance(step, InBackground)
         if self._tasks is None:
@@ -99,26 +101,26 @@ class AsyncShell:
         self._tasks.start_soon(self.run, step.steps(), loader, hurry)
         return True
 
-    async def _load(self, step: Load, loader: Callable[[], Awaitable[Any]], hurry: Hurry | None) -> Any:
+    async def _load(self, step: Load, loader: Callable[[], Awaitable[Any]], hurry: RetryBudget | None) -> Any:
         """Call the loader, renewing its claim in the background."""
         if step.renewal is None:
             return await loader()
         error: BaseException | None = None
         result: Any = None
-        async with anyio.create_task_group() as beside:
-            beside.start_soon(self._renew, step.renewal, hurry)
+        async with anyio.create_task_group() as group:
+            group.start_soon(self._renew, step.renewal, hurry)
             try:
                 result = await loader()
             except anyio.get_cancelled_exc_class():
                 raise
             except BaseException as exc:  # re-raised outside the task group, which would wrap it
                 error = exc
-            beside.cancel_scope.cancel()
+            group.cancel_scope.cancel()
         if error is not None:
             raise error
         return result
 
-    async def _renew(self, renewal: Renewal, hurry: Hurry | None) -> None:
+    async def _renew(self, renewal: Renewal, hurry: RetryBudget | None) -> None:
         pause_ms = renewal.first_ms or renewal.interval_ms
         while True:
             await anyio.sleep(pause_ms / 1_000)
@@ -128,11 +130,11 @@ class AsyncShell:
             except ClusterError as exc:
                 log.info("failed to renew a load lock, will retry: %s", exc)
 
-    async def _ask_all(self, step: AskAll, hurry: Hurry | None) -> list[Any]:
+    async def _send_all(self, step: SendAll, hurry: RetryBudget | None) -> list[Any]:
         pipeline = self.client.pipeline(raise_on_error=False)
         for request in step.requests:
             pipeline.run(request)
-        return await pipeline.execute(timeout_s=limit_s(step.hurry or hurry, self.client.options))
+        return await pipeline.execute(timeout_s=pipeline_timeout_s(step.hurry or hurry, self.client.options))
 
     # Background work runs only between `open` and `close`, so no task outlives its owner.
 

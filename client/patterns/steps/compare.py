@@ -12,7 +12,7 @@ import attrs
 
 from pycluster.client.errors import ResponseError
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.steps.steps import AskAll, Steps, write
+from pycluster.client.patterns.steps.steps import SendAll, Steps, write
 from pycluster.client.protocol.request import Request
 
 _SET = Script(
@@ -47,7 +47,7 @@ class Swap:
 
 
 @attrs.define
-class Comparing:
+class CompareAndSet:
     """Compare-and-set using native commands or scripts, as the servers support. Shared by their callers."""
 
     _has_commands: bool = attrs.field(default=True, init=False)
@@ -61,27 +61,32 @@ class Comparing:
         return bool(reply)
 
     def replace_and(
-        self, key: str, expected: bytes, value: bytes, ttl_ms: int | None, others: Sequence[Request[Any]]
+        self,
+        key: str,
+        expected: bytes,
+        value: bytes,
+        ttl_ms: int | None,
+        extra_requests: Sequence[Request[Any]],
     ) -> Steps[list[Any]]:
-        """Like :meth:`replace`, but also pipeline the commands in ``others`` and return all replies.
+        """Like :meth:`replace`, but also pipeline the commands in ``extra_requests`` and return all replies.
 
         Commands for the same slot run after the replacement.
         """
         expiry = ("KEEPTTL",) if ttl_ms is None else ("PX", ttl_ms)
-        return self._ask(
+        return self._execute(
             lambda: write("SET", key, value, "IFEQ", expected, *expiry),
             lambda: _SET.request([key], expected, value, *expiry),
-            others,
+            extra_requests,
         )
 
-    def swap_many(self, many: Sequence[Swap], *, closing: bool = False) -> Steps[list[bool]]:
+    def swap_many(self, swaps: Sequence[Swap], *, cleanup: bool = False) -> Steps[list[bool]]:
         """Apply several swaps in one batch, and return whether each succeeded."""
-        if not many:
+        if not swaps:
             return []
-        replies: list[Any] = yield AskAll([self._request(swap) for swap in many], closing)
-        if self._has_commands and any(map(_is_unknown, replies)):
+        replies: list[Any] = yield SendAll([self._request(swap) for swap in swaps], cleanup)
+        if self._has_commands and any(map(_is_unsupported, replies)):
             self._has_commands = False
-            replies = yield AskAll([self._request(swap) for swap in many], closing)
+            replies = yield SendAll([self._request(swap) for swap in swaps], cleanup)
         for reply in replies:
             if isinstance(reply, Exception):
                 raise reply
@@ -100,37 +105,39 @@ class Comparing:
             return write("SET", swap.key, swap.value, "IFEQ", swap.expected, *expiry)
         return _SET.request([swap.key], swap.expected, swap.value, *expiry)
 
-    def delete_and(self, key: str, expected: bytes, others: Sequence[Request[Any]]) -> Steps[list[Any]]:
-        """Delete ``key`` if its value is ``expected``, and pipeline ``others``. Runs even after a
+    def delete_and(
+        self, key: str, expected: bytes, extra_requests: Sequence[Request[Any]]
+    ) -> Steps[list[Any]]:
+        """Delete ``key`` if its value is ``expected``, and pipeline ``extra_requests``. Runs even after a
         cancellation.
         """
-        return self._ask(
+        return self._execute(
             lambda: write("DELIFEQ", key, expected),
             lambda: _DELETE.request([key], expected),
-            others,
-            closing=True,
+            extra_requests,
+            cleanup=True,
         )
 
-    def _ask(
+    def _execute(
         self,
         command: Callable[[], Request[Any]],
         script: Callable[[], Request[Any]],
-        others: Sequence[Request[Any]],
+        extra_requests: Sequence[Request[Any]],
         *,
-        closing: bool = False,
+        cleanup: bool = False,
     ) -> Steps[list[Any]]:
         replies: list[Any] = []
         if self._has_commands:
-            replies = yield AskAll([command(), *others], closing)
-            self._has_commands = not _is_unknown(replies[0])
+            replies = yield SendAll([command(), *extra_requests], cleanup)
+            self._has_commands = not _is_unsupported(replies[0])
         if not self._has_commands:
-            replies = yield AskAll([script(), *others], closing)
+            replies = yield SendAll([script(), *extra_requests], cleanup)
         if isinstance(replies[0], Exception):
             raise replies[0]
         return replies
 
 
-def _is_unknown(reply: Any) -> bool:
+def _is_unsupported(reply: Any) -> bool:
     """Return whether the reply is an error for an unsupported command or option."""
     if not isinstance(reply, ResponseError):
         return False

@@ -7,17 +7,17 @@ from typing import Final
 
 from pycluster.client.slots import key_slot, tag_of_slot
 
-OWNER: Final = "lock:"
+LOCK_OWNER_PREFIX: Final = "lock:"
 """Prefix of the owner token that a lock stores under its name. A cached value may overwrite such a token."""
-_OTHERS_LOCK: Final = re.compile(rb"[0-9a-f]{16}|[0-9a-f]{32}").fullmatch
+_PLAIN_LOCK_TOKEN: Final = re.compile(rb"[0-9a-f]{16}|[0-9a-f]{32}").fullmatch
 
 
-def is_others_lock(raw: bytes) -> bool:
+def is_plain_lock(raw: bytes) -> bool:
     """Return whether ``raw`` is the token of a redis-py-style lock, which must not be overwritten."""
-    return _OTHERS_LOCK(raw) is not None
+    return _PLAIN_LOCK_TOKEN(raw) is not None
 
 
-def beside(key: str, suffix: str) -> str:
+def same_slot_key(key: str, suffix: str) -> str:
     """Derive a key in the same hash slot as ``key``, so that commands stay ordered and a script can use
     both.
     """

@@ -11,8 +11,14 @@ import attrs
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
-from pycluster.client.patterns.steps.steps import Ask, AskAll, Steps, read
-from pycluster.client.routing.circuit_breaker import LOOKING, CircuitBreaker, Hurry, is_crowded, is_outage
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read
+from pycluster.client.routing.circuit_breaker import (
+    PROBE_BUDGET,
+    CircuitBreaker,
+    RetryBudget,
+    is_outage,
+    is_pool_exhausted,
+)
 
 log: Final = logging.getLogger(__name__)
 
@@ -24,92 +30,92 @@ AnyCluster: TypeAlias = Cluster[Any] | AsyncCluster[Any]
 R = TypeVar("R")
 
 
-def is_there(breaker: CircuitBreaker, key: str) -> Steps[bool]:
+def is_available(breaker: CircuitBreaker, key: str) -> Steps[bool]:
     """Return whether the circuit breaker allows a request for ``key``, sending a probe if one is due."""
-    look = breaker.ask(key)
-    if isinstance(look, bool):
-        return look
-    found = False
+    probe = breaker.check(key)
+    if isinstance(probe, bool):
+        return probe
+    available = False
     try:
-        yield Ask(read("EXISTS", key), LOOKING)
-        found = True
+        yield Send(read("EXISTS", key), PROBE_BUDGET)
+        available = True
     except ClusterError as exc:
-        found = not is_outage(exc)
+        available = not is_outage(exc)
     finally:
-        breaker.looked(look, found=found)
-    if found:
+        breaker.record_probe(probe, succeeded=available)
+    if available:
         log.info("the cluster is available again for %s", key)
-    return found
+    return available
 
 
-def met(breaker: CircuitBreaker, key: str, error: ClusterError) -> None:
+def record_failure(breaker: CircuitBreaker, key: str, error: ClusterError) -> None:
     """Trip the circuit breaker if ``error`` indicates a cluster outage."""
-    if is_outage(error) and not is_crowded(error) and breaker.trip(key):
+    if is_outage(error) and not is_pool_exhausted(error) and breaker.trip(key):
         log.warning("the cluster is unavailable for %s; failing fast until it recovers: %s", key, error)
 
 
 @attrs.frozen(eq=False)
-class Outage:
+class OutagePolicy:
     """A pattern's policy for cluster outages.
 
     Attributes:
         breaker: The client's circuit breaker.
-        choice: The user's ``outage`` setting.
+        mode: The user's ``outage`` setting.
     """
 
     breaker: CircuitBreaker
-    choice: InOutage
+    mode: InOutage
 
     @classmethod
-    def of(cls, client: AnyCluster, choice: InOutage) -> Outage:
+    def of(cls, client: AnyCluster, mode: InOutage) -> OutagePolicy:
         """Validate the ``outage`` setting. Raises UsageError."""
-        if choice not in get_args(InOutage):
-            raise UsageError(f"invalid outage {choice!r}; expected one of {', '.join(get_args(InOutage))}")
-        return cls(client.breaker, choice)
+        if mode not in get_args(InOutage):
+            raise UsageError(f"invalid outage {mode!r}; expected one of {', '.join(get_args(InOutage))}")
+        return cls(client.breaker, mode)
 
-    def survive(self, key: str, steps: Steps[R], without: Callable[[bool], R]) -> Steps[R]:
-        """Run ``steps`` for ``key``. If the cluster is unavailable, return ``without(allowed)``.
+    def run_with_fallback(self, key: str, steps: Steps[R], fallback: Callable[[bool], R]) -> Steps[R]:
+        """Run ``steps`` for ``key``. If the cluster is unavailable, return ``fallback(allowed)``.
 
         In "raise" mode, this waits as long as any other command, because a failover may complete in time.
         """
-        if self.choice == "raise":
+        if self.mode == "raise":
             return (yield from steps)
-        if not self.breaker.is_open or (yield from is_there(self.breaker, key)):
+        if not self.breaker.is_open or (yield from is_available(self.breaker, key)):
             try:
-                return (yield from self.soon(key, steps))
+                return (yield from self.run_fail_fast(key, steps))
             except ClusterError as exc:
                 if not is_outage(exc):
                     raise
         steps.close()
-        return without(self.choice == "allow")
+        return fallback(self.mode == "allow")
 
-    def soon(self, key: str, steps: Steps[R]) -> Steps[R]:
+    def run_fail_fast(self, key: str, steps: Steps[R]) -> Steps[R]:
         """Run ``steps`` with fail-fast limits, except in "raise" mode. Errors are always raised."""
-        if self.choice == "raise":
+        if self.mode == "raise":
             return (yield from steps)
         try:
-            return (yield from hurried(steps, self.breaker.hurry))
+            return (yield from with_fail_fast(steps, self.breaker.budget))
         except ClusterError as exc:
-            met(self.breaker, key, exc)
+            record_failure(self.breaker, key, exc)
             raise
 
 
-def hurried(steps: Steps[R], hurry: Hurry) -> Steps[R]:
+def with_fail_fast(steps: Steps[R], hurry: RetryBudget) -> Steps[R]:
     """Wrap ``steps`` so that single commands and cleanup commands fail fast."""
     try:
         step = next(steps)
         while True:
-            if isinstance(step, Ask) or (isinstance(step, AskAll) and step.closing):
+            if isinstance(step, Send) or (isinstance(step, SendAll) and step.cleanup):
                 step.hurry = step.hurry or hurry
             try:
-                answer = yield step
+                reply = yield step
             except GeneratorExit:
                 steps.close()
                 raise
             except BaseException as exc:
                 step = steps.throw(exc)
             else:
-                step = steps.send(answer)
+                step = steps.send(reply)
     except StopIteration as stop:
         result: R = stop.value
         return result

@@ -23,7 +23,7 @@ IDLE_MS: Final = 10_000
 
 
 @attrs.define(eq=False)
-class _Turn:
+class _Job:
     """A periodic renewal and its next due time."""
 
     renew: Callable[[], object]
@@ -42,7 +42,7 @@ class Renewer:
 
     def _reset(self) -> None:
         """Reset the state. Also called in a forked child, where neither the thread nor its callers exist."""
-        self._turns: dict[object, _Turn] = {}
+        self._jobs: dict[object, _Job] = {}
         self._lock = threading.Lock()
         self._thread: threading.Thread | None = None
 
@@ -54,49 +54,49 @@ class Renewer:
 
         If ``first_ms`` is given, the first call happens after that delay instead.
         """
-        me = object()
-        self._turns[me] = _Turn(renew, interval_ms, clock.monotonic_ms() + (first_ms or interval_ms))
+        handle = object()
+        self._jobs[handle] = _Job(renew, interval_ms, clock.monotonic_ms() + (first_ms or interval_ms))
         try:
             if self._thread is None:
                 self._start()
             yield
         finally:
-            self._turns.pop(me, None)
+            self._jobs.pop(handle, None)
 
     def _start(self) -> None:
         with self._lock:
             if self._thread is None:
-                self._thread = threading.Thread(target=self._serve, name="pycluster-renewals", daemon=True)
+                self._thread = threading.Thread(target=self._run, name="pycluster-renewals", daemon=True)
                 self._thread.start()
 
-    def _serve(self) -> None:
+    def _run(self) -> None:
         idle_ms = 0
         while True:
             # Poll instead of using an event: most blocks exit before a renewal is due and would pay for the
             # wakeup.
             time.sleep(TICK_MS / 1_000)
             self._renew_due()
-            idle_ms = 0 if self._turns else idle_ms + TICK_MS
-            if idle_ms >= IDLE_MS and self._may_end():
+            idle_ms = 0 if self._jobs else idle_ms + TICK_MS
+            if idle_ms >= IDLE_MS and self._try_exit():
                 return
 
-    def _may_end(self) -> bool:
+    def _try_exit(self) -> bool:
         with self._lock:
             # Clear `_thread` first, so that a new caller either starts a new thread or is seen by this one.
             thread, self._thread = self._thread, None
-            if self._turns:
+            if self._jobs:
                 self._thread = thread
             return self._thread is None
 
     def _renew_due(self) -> None:
-        for me, turn in list(self._turns.items()):
-            if turn.due_ms > clock.monotonic_ms() or me not in self._turns:
+        for handle, job in list(self._jobs.items()):
+            if job.due_ms > clock.monotonic_ms() or handle not in self._jobs:
                 continue
             try:
-                turn.renew()
+                job.renew()
             except ClusterError as exc:
                 log.info("failed to renew a load lock, will retry: %s", exc)
-            turn.due_ms = clock.monotonic_ms() + turn.interval_ms
+            job.due_ms = clock.monotonic_ms() + job.interval_ms
 
 
 RENEWER: Final = Renewer()

@@ -8,7 +8,7 @@ from typing import Any
 
 import attrs
 
-from pycluster.client.patterns.steps.steps import Ask, AskAll, Steps
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
@@ -31,21 +31,21 @@ class Script:
     def _digest(self) -> str:
         return hashlib.sha1(self.source.encode(), usedforsecurity=False).hexdigest()
 
-    def call(self, keys: Sequence[str], *args: Argument, closing: bool = False) -> Steps[Any]:
+    def call(self, keys: Sequence[str], *args: Argument, cleanup: bool = False) -> Steps[Any]:
         """Run the script.
 
         Args:
             keys: The script's KEYS, all in one hash slot.
             args: The script's ARGV.
-            closing: See :class:`~pycluster.client.patterns.steps.steps.AskAll`.
+            cleanup: See :class:`~pycluster.client.patterns.steps.steps.SendAll`.
 
         Returns:
             The script's reply. An error reply is raised.
         """
         request = self.request(keys, *args)
-        if not closing:
-            return (yield Ask(request))
-        (reply,) = yield AskAll([request], closing=True)
+        if not cleanup:
+            return (yield Send(request))
+        (reply,) = yield SendAll([request], cleanup=True)
         if isinstance(reply, Exception):
             raise reply
         return reply
@@ -54,7 +54,7 @@ class Script:
         """Return the request that runs the script, for use in a pipeline."""
         script_args: tuple[Argument, ...] = (len(keys), *keys, *args)
         access = Access.IDEMPOTENT if self.repeatable else Access.WRITE
-        whole = ("EVAL", self.source, *script_args)
+        eval_args = ("EVAL", self.source, *script_args)
         return Request(
-            ("EVALSHA", self.digest, *script_args), keys[0], access, binary=True, unless_known=whole
+            ("EVALSHA", self.digest, *script_args), keys[0], access, binary=True, noscript_fallback=eval_args
         )

@@ -1,6 +1,6 @@
 """Sans-I/O steps: each pattern is written once, as a generator that yields steps and receives their results.
 
-:class:`BlockingShell` executes the steps with threads, and :class:`AsyncShell` with tasks. A generator never
+:class:`BlockingDriver` executes the steps with threads, and :class:`AsyncDriver` with tasks. A generator never
 does I/O or waits, so a test can simulate the cluster and control every reply and the clock.
 """
 
@@ -14,7 +14,7 @@ import attrs
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
-from pycluster.client.routing.circuit_breaker import Hurry
+from pycluster.client.routing.circuit_breaker import RetryBudget
 
 R = TypeVar("R")
 
@@ -22,7 +22,7 @@ R = TypeVar("R")
 # Steps are never mutated, but they are not frozen: every call creates some, and frozen classes are slower to
 # build.
 @attrs.define(eq=False)
-class Ask:
+class Send:
     """Send one command. The result is its reply, and an error reply is raised.
 
     Attributes:
@@ -31,27 +31,27 @@ class Ask:
     """
 
     request: Request[Any]
-    hurry: Hurry | None = None
+    hurry: RetryBudget | None = None
 
 
 @attrs.define(eq=False)
-class AskAll:
+class SendAll:
     """Send several commands in one batch. The result is the list of replies, including errors.
 
     Commands for the same slot run in order, unless ``any_order`` is set.
 
     Attributes:
         requests: The commands.
-        closing: Whether they clean up after an error or cancellation. Such commands are shielded from
+        cleanup: Whether they clean up after an error or cancellation. Such commands are shielded from
             cancellation and fail fast.
         any_order: Whether they may run in any order.
         hurry: Fail-fast limits for these commands, or None for the driver's default.
     """
 
     requests: Sequence[Request[Any]]
-    closing: bool = False
+    cleanup: bool = False
     any_order: bool = False
-    hurry: Hurry | None = None
+    hurry: RetryBudget | None = None
 
 
 @attrs.define(eq=False)
@@ -94,7 +94,7 @@ class WaitFor:
 
 
 @attrs.define(eq=False)
-class Pause:
+class Sleep:
     """Sleep for the given duration."""
 
     duration_ms: int
@@ -107,7 +107,7 @@ class InBackground:
     steps: Callable[[], Generator[Any, Any, Any]]
 
 
-Step: TypeAlias = Ask | AskAll | Load | WaitFor | Pause | InBackground
+Step: TypeAlias = Send | SendAll | Load | WaitFor | Sleep | InBackground
 Steps: TypeAlias = Generator[Step, Any, R]
 
 
@@ -120,12 +120,12 @@ def read(*args: Argument) -> Request[Any]:
     return Request(args, args[1], Access.IDEMPOTENT, binary=True)
 
 
-def block(*args: Argument, key: str, for_ms: int) -> Request[Any]:
-    """Build a request that may block on the server for ``for_ms``. It does not use a multiplexed connection.
+def block(*args: Argument, key: str, block_ms: int) -> Request[Any]:
+    """Build a request that may block on the server for ``block_ms``. It does not use a multiplexed connection.
 
     Losing the popped element along with the reply must be harmless.
     """
-    return Request(args, key, Access.IDEMPOTENT, binary=True, block_ms=for_ms)
+    return Request(args, key, Access.IDEMPOTENT, binary=True, block_ms=block_ms)
 
 
 def write(*args: Argument, repeatable: bool = False) -> Request[Any]:

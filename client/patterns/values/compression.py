@@ -10,7 +10,7 @@ import attrs
 
 from pycluster.client.patterns.errors import UnreadableValueError
 
-WORTH_IT = 0.9
+COMPRESSION_RATIO_MAX = 0.9
 """A value is stored compressed only if it shrinks below this fraction of its original size."""
 
 
@@ -38,8 +38,8 @@ def compress(data: bytes) -> bytes | None:
     zstd = _zstd()
     if zstd is None:
         return None
-    smaller = zstd.compress(data)
-    return smaller if len(smaller) < WORTH_IT * len(data) else None
+    compressed = zstd.compress(data)
+    return compressed if len(compressed) < COMPRESSION_RATIO_MAX * len(data) else None
 
 
 def decompress(data: bytes) -> bytes:

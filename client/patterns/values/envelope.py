@@ -67,14 +67,14 @@ class Entry:
     tags: bytes
 
     @property
-    def body_at(self) -> int:
+    def body_offset(self) -> int:
         """The offset of the value in ``raw``."""
         return HEADER_BYTES + len(self.tags) + (_ENTRY_ID.size if self.flags & JOURNALED else 0)
 
     @property
     def body(self) -> bytes:
         """The value as stored: possibly compressed, or a reference to its parts."""
-        return self.raw[self.body_at :]
+        return self.raw[self.body_offset :]
 
     @property
     def entry_id(self) -> tuple[int, int] | None:
@@ -112,7 +112,7 @@ class LoadLock:
         return _LOAD_LOCK + self.token
 
 
-def seal(
+def pack_envelope(
     payload: bytes,
     *,
     code: int,
@@ -125,9 +125,9 @@ def seal(
 ) -> bytes:
     """Wrap a serialized value in an envelope, compressing it if it exceeds ``compress_above`` bytes."""
     if compress_above is not None and len(payload) > compress_above:
-        smaller = compression.compress(payload)
-        if smaller is not None:
-            payload, flags = smaller, flags | COMPRESSED
+        compressed = compression.compress(payload)
+        if compressed is not None:
+            payload, flags = compressed, flags | COMPRESSED
     entry_id_bytes = b""
     if entry_id is not None:
         entry_id_bytes, flags = _ENTRY_ID.pack(*entry_id), flags | JOURNALED
@@ -135,7 +135,7 @@ def seal(
     return b"".join((header, tags, entry_id_bytes, payload))
 
 
-def open_envelope(raw: bytes) -> Entry | LoadLock:
+def parse_envelope(raw: bytes) -> Entry | LoadLock:
     """Parse the bytes stored under a key.
 
     Raises:
@@ -157,7 +157,7 @@ def open_envelope(raw: bytes) -> Entry | LoadLock:
     return Entry(raw, flags, code, fresh_until_ms, cost_us, tags)
 
 
-def same_but_fresh(raw: bytes, other: bytes) -> bool:
+def equal_except_freshness(raw: bytes, other: bytes) -> bool:
     """Return whether two envelopes are equal except for ``fresh_until_ms``."""
     return raw[:4] == other[:4] and raw[12:] == other[12:]
 
@@ -167,6 +167,6 @@ def in_parts(start: bytes) -> bool:
     return len(start) > 2 and start[0] == MAGIC and bool(start[2] & IN_PARTS)
 
 
-def fresh_for_longer(raw: bytes, until_ms: int) -> bytes:
+def with_fresh_until(raw: bytes, until_ms: int) -> bytes:
     """Return a copy of the envelope with a new ``fresh_until_ms``."""
     return raw[:4] + _FRESH_UNTIL.pack(until_ms) + raw[12:]

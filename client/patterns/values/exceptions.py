@@ -18,14 +18,14 @@ from pycluster.client.patterns.values.serializers import EXTENSIONS
 T = TypeVar("T")
 
 _PLAIN: Final = (str, int, float, bool, type(None))
-_MARK: Final = "\0"
+_TYPE_PREFIX: Final = "\0"
 """Prefix of the single key of a dict that encodes a non-JSON type."""
 _ARGS: Final = vars(BaseException)["args"]
-_NOT_KEPT: Final = vars(AttributeError)["obj"]
+_SKIPPED_SLOT: Final = vars(AttributeError)["obj"]
 """`AttributeError.obj` is skipped: it is almost never serializable, and handlers do not use it."""
 
 
-def text_of(error: Exception, known: Iterable[type[Exception]] = ()) -> str | None:
+def serialize_exception(error: Exception, known: Iterable[type[Exception]] = ()) -> str | None:
     """Serialize an exception. Return None if it would not round-trip exactly.
 
     The traceback and the cause are dropped. Earlier versions can read the result if the exception contains
@@ -36,16 +36,16 @@ def text_of(error: Exception, known: Iterable[type[Exception]] = ()) -> str | No
         known: Classes that readers can resolve even if lookup by name fails.
     """
     try:
-        text = json.dumps(_record(error))
-        return text if type(built_again(text, known)) is type(error) else None
+        text = json.dumps(_to_record(error))
+        return text if type(deserialize_exception(text, known)) is type(error) else None
     except (TypeError, ValueError, RecursionError):
         return None
 
 
-def built_again(text: str | bytes, known: Iterable[type[Exception]] = ()) -> Exception | None:
+def deserialize_exception(text: str | bytes, known: Iterable[type[Exception]] = ()) -> Exception | None:
     """Deserialize an exception. Return None if it cannot be rebuilt exactly."""
     try:
-        return _built(json.loads(text), {(one.__module__, one.__qualname__): one for one in known})
+        return _from_record(json.loads(text), {(one.__module__, one.__qualname__): one for one in known})
     except (TypeError, ValueError, LookupError, AttributeError, RecursionError):
         return None
 
@@ -55,29 +55,32 @@ def is_simple(kind: type[Exception]) -> bool:
     return not any(isinstance(getattr(kind, name), types.FunctionType) for name in ("__init__", "__new__"))
 
 
-def _record(error: Exception) -> list[Any]:
+def _to_record(error: Exception) -> list[Any]:
     kind, state, slots = type(error), vars(error), {}
     for name, slot in _slots(kind).items():
         value = getattr(error, name, None)
-        if value is not None and slot is not _NOT_KEPT:
-            slots[name] = _plain(value)
-    args, kept = [_plain(one) for one in error.args], {name: _plain(one) for name, one in state.items()}
-    record = [kind.__module__, kind.__qualname__, str(error), args, kept]
-    return [*record, slots] if slots or (args, kept) != (list(error.args), state) else record
+        if value is not None and slot is not _SKIPPED_SLOT:
+            slots[name] = _to_plain(value)
+    args, plain_state = (
+        [_to_plain(one) for one in error.args],
+        {name: _to_plain(one) for name, one in state.items()},
+    )
+    record = [kind.__module__, kind.__qualname__, str(error), args, plain_state]
+    return [*record, slots] if slots or (args, plain_state) != (list(error.args), state) else record
 
 
-def _built(record: list[Any], known: Mapping[tuple[str, str], type[Exception]]) -> Exception:
+def _from_record(record: list[Any], known: Mapping[tuple[str, str], type[Exception]]) -> Exception:
     """Build an exception from its record. Raises one of several exception types on failure."""
     module, name, _, args, state, *more = record
-    kind = known.get((module, name)) or _loaded(module, name, Exception)
+    kind = known.get((module, name)) or _find_loaded_class(module, name, Exception)
     # Use the first `__new__` implemented in C, because those of Python classes may take different arguments.
-    makers = (vars(one).get("__new__") for one in kind.__mro__)
-    error: Exception = next(one for one in makers if isinstance(one, types.BuiltinFunctionType))(kind)
-    _ARGS.__set__(error, tuple(_restored(one, known) for one in args))
-    vars(error).update({name: _restored(one, known) for name, one in state.items()})
+    constructors = (vars(one).get("__new__") for one in kind.__mro__)
+    error: Exception = next(one for one in constructors if isinstance(one, types.BuiltinFunctionType))(kind)
+    _ARGS.__set__(error, tuple(_from_plain(one, known) for one in args))
+    vars(error).update({name: _from_plain(one, known) for name, one in state.items()})
     slots = _slots(kind)
     for name, one in (more[0] if more else {}).items():
-        slots[name].__set__(error, _restored(one, known))
+        slots[name].__set__(error, _from_plain(one, known))
     return error
 
 
@@ -93,7 +96,7 @@ def _slots(kind: type) -> dict[str, Any]:
     }
 
 
-def _loaded(module: str, name: str, base: type[T]) -> type[T]:
+def _find_loaded_class(module: str, name: str, base: type[T]) -> type[T]:
     """Find a class in an already imported module. Raises LookupError."""
     found: Any = sys.modules.get(module)
     for part in name.split("."):
@@ -103,47 +106,47 @@ def _loaded(module: str, name: str, base: type[T]) -> type[T]:
     raise LookupError(f"{module}.{name} is not loaded")
 
 
-def _plain(value: Any) -> Any:
+def _to_plain(value: Any) -> Any:
     """Convert a value to JSON types. Raises TypeError if it would not round-trip exactly."""
     kind = type(value)
     if kind in _PLAIN:
         return value
     if kind is list:
-        return [_plain(one) for one in value]
+        return [_to_plain(one) for one in value]
     if kind is dict:
-        if all(type(name) is str and not name.startswith(_MARK) for name in value):
-            return {name: _plain(one) for name, one in value.items()}
-        return {f"{_MARK}dict": [[_plain(name), _plain(one)] for name, one in value.items()]}
+        if all(type(name) is str and not name.startswith(_TYPE_PREFIX) for name in value):
+            return {name: _to_plain(one) for name, one in value.items()}
+        return {f"{_TYPE_PREFIX}dict": [[_to_plain(name), _to_plain(one)] for name, one in value.items()]}
     if kind is bytes:
-        return {f"{_MARK}bytes": value.decode("latin-1")}
+        return {f"{_TYPE_PREFIX}bytes": value.decode("latin-1")}
     if isinstance(value, enum.Enum):
-        return {f"{_MARK}enum": [kind.__module__, kind.__qualname__, value.name]}
+        return {f"{_TYPE_PREFIX}enum": [kind.__module__, kind.__qualname__, value.name]}
     if isinstance(value, Exception):
-        return {f"{_MARK}error": _record(value)}
+        return {f"{_TYPE_PREFIX}error": _to_record(value)}
     for code, (known, to_plain, _) in EXTENSIONS.items():
         if kind is known:
-            return {f"{_MARK}{code}": _plain(to_plain(value))}
+            return {f"{_TYPE_PREFIX}{code}": _to_plain(to_plain(value))}
     raise TypeError(f"{kind.__qualname__} cannot be serialized")
 
 
-def _restored(plain: Any, known: Mapping[tuple[str, str], type[Exception]]) -> Any:
+def _from_plain(plain: Any, known: Mapping[tuple[str, str], type[Exception]]) -> Any:
     if type(plain) is list:
-        return [_restored(one, known) for one in plain]
+        return [_from_plain(one, known) for one in plain]
     if type(plain) is not dict:
         return plain
     mark = next(iter(plain), "")
-    if not mark.startswith(_MARK):
-        return {name: _restored(one, known) for name, one in plain.items()}
+    if not mark.startswith(_TYPE_PREFIX):
+        return {name: _from_plain(one, known) for name, one in plain.items()}
     content = plain[mark]
-    match mark.removeprefix(_MARK):
+    match mark.removeprefix(_TYPE_PREFIX):
         case "dict":
-            return {_restored(name, known): _restored(one, known) for name, one in content}
+            return {_from_plain(name, known): _from_plain(one, known) for name, one in content}
         case "bytes":
             return content.encode("latin-1")
         case "enum":
             module, name, member = content
-            return _loaded(module, name, enum.Enum).__members__[member]
+            return _find_loaded_class(module, name, enum.Enum).__members__[member]
         case "error":
-            return _built(content, known)
+            return _from_record(content, known)
         case code:
-            return EXTENSIONS[int(code)][2](_restored(content, known))
+            return EXTENSIONS[int(code)][2](_from_plain(content, known))

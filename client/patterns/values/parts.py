@@ -37,18 +37,20 @@ class Parts:
     rest: dict[str, bytes]
 
 
-def cut(key: str, envelope: bytes, lead_size: int, new_token: Callable[[], str]) -> Parts | None:
+def split_envelope(
+    key: str, envelope: bytes, metadata_size: int, new_token: Callable[[], str]
+) -> Parts | None:
     """Split an envelope into parts. Return None if it is small enough for one key.
 
     Args:
         key: The value's key.
         envelope: The result of :func:`~pycluster.client.patterns.values.envelope.seal`.
-        lead_size: The number of bytes between the header and the value.
+        metadata_size: The number of bytes between the header and the value.
         new_token: Returns a unique 16-character token, so that the parts of two values are never mixed.
     """
     if len(envelope) <= PART_BYTES:
         return None
-    start = HEADER_BYTES + lead_size
+    start = HEADER_BYTES + metadata_size
     count = -(-(len(envelope) - start) // PART_BYTES)
     if count > PARTS_MAX:
         size = len(envelope) // PART_BYTES
@@ -57,13 +59,13 @@ def cut(key: str, envelope: bytes, lead_size: int, new_token: Callable[[], str])
     header = bytearray(envelope[:start])
     header[2] |= IN_PARTS
     body = memoryview(envelope)[start:]
-    pieces = (bytes(body[at : at + PART_BYTES]) for at in range(0, len(body), PART_BYTES))
+    chunks = (bytes(body[at : at + PART_BYTES]) for at in range(0, len(body), PART_BYTES))
     return Parts(
-        bytes(header) + _LIST.pack(token, count), dict(zip(_keys(key, token, count), pieces, strict=True))
+        bytes(header) + _LIST.pack(token, count), dict(zip(_keys(key, token, count), chunks, strict=True))
     )
 
 
-def keys_of(key: str, entry: Entry) -> list[str]:
+def part_keys(key: str, entry: Entry) -> list[str]:
     """Return the keys of a value's parts, or an empty list if it is not split."""
     if not entry.flags & IN_PARTS:
         return []
@@ -74,13 +76,13 @@ def keys_of(key: str, entry: Entry) -> list[str]:
     return _keys(key, token, count)
 
 
-def joined(entry: Entry, pieces: Sequence[bytes | None]) -> Entry | None:
+def join_parts(entry: Entry, chunks: Sequence[bytes | None]) -> Entry | None:
     """Reassemble a value. Return None if a part is missing, for example after an eviction."""
-    if None in pieces:
+    if None in chunks:
         return None
-    header = bytearray(entry.raw[: entry.body_at])
+    header = bytearray(entry.raw[: entry.body_offset])
     header[2] &= ~IN_PARTS
-    raw = b"".join((header, *pieces))  # type: ignore[arg-type]  # None is not among them
+    raw = b"".join((header, *chunks))  # type: ignore[arg-type]  # None is not among them
     return Entry(raw, entry.flags & ~IN_PARTS, entry.code, entry.fresh_until_ms, entry.cost_us, entry.tags)
 
 

@@ -17,7 +17,7 @@ from typing import Any, Final, Protocol
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
-from pycluster.client.patterns.values.times import moment_from, moment_text, time_text
+from pycluster.client.patterns.values.times import format_datetime, format_time, parse_datetime
 
 
 class Serializer(Protocol):
@@ -54,11 +54,11 @@ class JsonSerializer:
             text = json.dumps(value, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
             data = text.encode("utf-8")
             # A miss returns the loader's value and a hit returns the decoded one, so the two must not differ.
-            is_kept = _is_kept(value) if self._exact else json.loads(text) == value
+            round_trips = _preserves_types(value) if self._exact else json.loads(text) == value
         except (TypeError, ValueError, RecursionError) as exc:
-            raise SerializationError(value, f"{_first_odd(value) or exc}; {_ADVICE}") from exc
-        if not is_kept:
-            raise SerializationError(value, f"{_first_odd(value)}; {_ADVICE}")
+            raise SerializationError(value, f"{_describe_unsupported(value) or exc}; {_JSON_HINT}") from exc
+        if not round_trips:
+            raise SerializationError(value, f"{_describe_unsupported(value)}; {_JSON_HINT}")
         return data
 
     def loads(self, data: bytes) -> Any:
@@ -68,10 +68,10 @@ class JsonSerializer:
 
 _decode_json: Final = json.JSONDecoder().decode
 _PLAIN: Final = frozenset({str, int, float, bool, type(None)})
-_ADVICE: Final = "return JSON types only, or create the cache with serializer=MSGPACK or PICKLE"
+_JSON_HINT: Final = "return JSON types only, or create the cache with serializer=MSGPACK or PICKLE"
 
 
-def _is_kept(value: Any) -> bool:
+def _preserves_types(value: Any) -> bool:
     """Return whether JSON preserves all the types in a value."""
     if type(value) is dict:
         if not set(map(type, value)) <= {str}:
@@ -79,21 +79,21 @@ def _is_kept(value: Any) -> bool:
         value = value.values()
     elif type(value) is not list:
         return type(value) in _PLAIN
-    return set(map(type, value)) <= _PLAIN or all(map(_is_kept, value))
+    return set(map(type, value)) <= _PLAIN or all(map(_preserves_types, value))
 
 
-def _first_odd(value: Any, path: str = "value") -> str | None:
+def _describe_unsupported(value: Any, path: str = "value") -> str | None:
     """Describe the first part of a value that JSON does not preserve, or return None if there is none."""
     if type(value) is dict:
         for key, item in value.items():
             if type(key) is not str:
                 return f"a key of {path} is {type(key).__name__}, which JSON would convert to a string"
-            if (found := _first_odd(item, f"{path}[{key!r}]")) is not None:
+            if (found := _describe_unsupported(item, f"{path}[{key!r}]")) is not None:
                 return found
         return None
     if type(value) is list:
-        odd = (_first_odd(item, f"{path}[{index}]") for index, item in enumerate(value))
-        return next((found for found in odd if found is not None), None)
+        problems = (_describe_unsupported(item, f"{path}[{index}]") for index, item in enumerate(value))
+        return next((found for found in problems if found is not None), None)
     if isinstance(value, float) and (value != value or value in (float("inf"), float("-inf"))):
         return f"{path} is {value}, which JSON cannot represent"
     return None if type(value) in _PLAIN else f"{path} is {type(value).__name__}"
@@ -152,12 +152,12 @@ EXTENSIONS: Final[dict[int, tuple[type, Callable[[Any], Any], Callable[[Any], An
     1: (tuple, list, tuple),
     2: (set, list, set),
     3: (frozenset, list, frozenset),
-    4: (datetime.datetime, moment_text, moment_from),
+    4: (datetime.datetime, format_datetime, parse_datetime),
     5: (datetime.date, datetime.date.isoformat, datetime.date.fromisoformat),
     6: (decimal.Decimal, str, decimal.Decimal),
     7: (uuid.UUID, lambda value: value.bytes, lambda data: uuid.UUID(bytes=data)),
     8: (datetime.timedelta, lambda d: [d.days, d.seconds, d.microseconds], lambda d: datetime.timedelta(*d)),
-    9: (datetime.time, time_text, datetime.time.fromisoformat),
+    9: (datetime.time, format_time, datetime.time.fromisoformat),
 }
 """Maps each extension code to a type and its conversions to and from plain values. Codes are never reused."""
 
@@ -186,7 +186,7 @@ PICKLE: Final = PickleSerializer()
 _BY_NAME: Final[Mapping[str, Serializer]] = {"json": JSON, "msgpack": MSGPACK, "pickle": PICKLE}
 
 
-def serializer_of(given: Serializer | str, by_name: Mapping[str, Serializer] = _BY_NAME) -> Serializer:
+def resolve_serializer(given: Serializer | str, by_name: Mapping[str, Serializer] = _BY_NAME) -> Serializer:
     """Resolve a serializer object or name. Raises UsageError for anything else."""
     serializer = by_name.get(given) if isinstance(given, str) else given
     if serializer is None or not all(hasattr(serializer, name) for name in ("code", "dumps", "loads")):

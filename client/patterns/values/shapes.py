@@ -26,7 +26,7 @@ import attrs
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
 from pycluster.client.patterns.values.annotations import UnresolvedAnnotationError, field_types, return_type
-from pycluster.client.patterns.values.times import moment_from, moment_text, time_text
+from pycluster.client.patterns.values.times import format_datetime, format_time, parse_datetime
 
 Change: TypeAlias = Callable[[Any], Any]
 
@@ -43,22 +43,22 @@ class Shape:
     to_plain: Change
     from_plain: Change
 
-    def stored(self, value: Any) -> Any:
+    def encode(self, value: Any) -> Any:
         """Convert to a plain value. Raises SerializationError if it would not round-trip to an equal
         value.
         """
         try:
             plain = self.to_plain(value)
-            again = self.from_plain(plain)
+            restored = self.from_plain(plain)
         except Exception as exc:  # the value's own methods can raise any exception
             raise SerializationError(
                 value, f"it does not match the function's return annotation: {exc!r}"
             ) from exc
-        if type(again) is not type(value) or again != value:
-            raise SerializationError(value, f"it would be read back as {again!r:.200}")
+        if type(restored) is not type(value) or restored != value:
+            raise SerializationError(value, f"it would be read back as {restored!r:.200}")
         return plain
 
-    def built(self, plain: Any) -> Any:
+    def decode(self, plain: Any) -> Any:
         """Rebuild a value from its plain form. Raises UnreadableValueError, for example if its class has
         changed.
         """
@@ -69,9 +69,9 @@ class Shape:
 
 
 _TEXTUAL: Final[Mapping[type, Shape]] = {
-    datetime.datetime: Shape(moment_text, moment_from),
+    datetime.datetime: Shape(format_datetime, parse_datetime),
     datetime.date: Shape(datetime.date.isoformat, datetime.date.fromisoformat),
-    datetime.time: Shape(time_text, datetime.time.fromisoformat),
+    datetime.time: Shape(format_time, datetime.time.fromisoformat),
     datetime.timedelta: Shape(
         lambda one: [one.days, one.seconds, one.microseconds], lambda parts: datetime.timedelta(*parts)
     ),
@@ -108,7 +108,7 @@ def shape_of_result(function: Callable[..., Any], native: frozenset[type]) -> Sh
     """
     try:
         return _shape_of(return_type(function), native)
-    except _UnknownError as exc:
+    except _UnsupportedTypeError as exc:
         raise UsageError(
             f"{function} returns {exc}, which cannot be rebuilt from JSON or MessagePack; return a "
             "dataclass or plain values, or create the cache with serializer=PICKLE"
@@ -138,44 +138,44 @@ def shape_of_loaded(
             args = typing.get_args(hint)
             hint = args[1] if len(args) == 2 else Any
         return _shape_of(hint, native)
-    except (_UnknownError, UnresolvedAnnotationError):
+    except (_UnsupportedTypeError, UnresolvedAnnotationError):
         return None  # the serializer rejects the value unless it is plain
 
 
-def unshaped() -> None:
+def no_shape() -> None:
     """Return no shape, for values that the serializer supports natively."""
 
 
 def _shape_of(hint: Any, native: frozenset[type]) -> Shape | None:
     try:
-        shape = _known_shape(hint, repr(hint), native)
+        shape = _cached_shape(hint, repr(hint), native)
     except TypeError:  # the annotation is unhashable
-        shape = _Shapes(native).of(hint)
+        shape = _ShapeBuilder(native).of(hint)
     return None if shape is _BYTES else shape  # top-level bytes are stored without a serializer
 
 
 @functools.lru_cache(maxsize=256)
-def _known_shape(hint: Any, _text: str, native: frozenset[type]) -> Shape | None:
+def _cached_shape(hint: Any, _text: str, native: frozenset[type]) -> Shape | None:
     """Memoize a shape. ``_text`` distinguishes ``A | B`` from ``B | A``, which are equal but encode
     differently.
     """
-    return _Shapes(native).of(hint)
+    return _ShapeBuilder(native).of(hint)
 
 
-class _UnknownError(Exception):
+class _UnsupportedTypeError(Exception):
     """Raised for a type that cannot be rebuilt."""
 
 
-class _Shapes:
+class _ShapeBuilder:
     def __init__(self, native: frozenset[type]) -> None:
         self._native = native
-        self._open: dict[Any, Shape | None] = {}
+        self._registered: dict[Any, Shape | None] = {}
 
     def of(self, hint: Any) -> Shape | None:
         """Return the conversion for a type. Raises _UnknownError."""
-        if hint in self._open:  # recursive type
+        if hint in self._registered:  # recursive type
             return Shape(
-                lambda one: self._known(hint).to_plain(one), lambda one: self._known(hint).from_plain(one)
+                lambda one: self._lookup(hint).to_plain(one), lambda one: self._lookup(hint).from_plain(one)
             )
         origin, args = typing.get_origin(hint), typing.get_args(hint)
         if origin is typing.Annotated:
@@ -190,7 +190,7 @@ class _Shapes:
         if kind in self._native and not args:
             return None
         if kind in _TEXTUAL:
-            return None if kind in self._native else _exactly(kind, _TEXTUAL[kind])
+            return None if kind in self._native else _exact_type(kind, _TEXTUAL[kind])
         if kind in _LISTS or kind in (
             collections.abc.Sequence,
             collections.abc.Collection,
@@ -205,26 +205,30 @@ class _Shapes:
             )
         return self._class(hint, kind)
 
-    def _known(self, hint: Any) -> Shape:
-        return self._open.get(hint) or Shape(_same, _same)
+    def _lookup(self, hint: Any) -> Shape:
+        return self._registered.get(hint) or Shape(_identity, _identity)
 
     def _list(self, kind: type, args: tuple[Any, ...]) -> Shape | None:
         if kind is tuple and args and args[-1] is not Ellipsis:
-            return self._row(tuple, tuple, [self.of(arg) for arg in args])
+            return self._fixed_tuple(tuple, tuple, [self.of(arg) for arg in args])
         item = self.of(args[0]) if args else None
         if item is None and (kind is list or kind in self._native):
             return None
-        there, back = (item.to_plain, item.from_plain) if item else (_same, _same)
-        return _exactly(
+        encode, decode = (item.to_plain, item.from_plain) if item else (_identity, _identity)
+        return _exact_type(
             kind,
-            Shape(lambda many: [there(one) for one in many], lambda many: kind([back(one) for one in many])),
+            Shape(
+                lambda many: [encode(one) for one in many], lambda many: kind([decode(one) for one in many])
+            ),
         )
 
-    def _row(self, kind: type, make: Callable[[list[Any]], Any], shapes: list[Shape | None]) -> Shape | None:
+    def _fixed_tuple(
+        self, kind: type, make: Callable[[list[Any]], Any], shapes: list[Shape | None]
+    ) -> Shape | None:
         if not any(shapes) and kind in self._native:
             return None
-        each = [shape or Shape(_same, _same) for shape in shapes]
-        return _exactly(
+        each = [shape or Shape(_identity, _identity) for shape in shapes]
+        return _exact_type(
             kind,
             Shape(
                 lambda row: [shape.to_plain(one) for shape, one in zip(each, row, strict=True)],
@@ -236,19 +240,19 @@ class _Shapes:
         key, value = (self.of(args[0]), self.of(args[1])) if len(args) == 2 else (None, None)
         if args[:1] == (str,) or not (args or always):
             if value is None:
-                return _exactly(kind, Shape(dict, kind)) if always else None
-            there, back = value.to_plain, value.from_plain
-            return _exactly(
+                return _exact_type(kind, Shape(dict, kind)) if always else None
+            encode, decode = value.to_plain, value.from_plain
+            return _exact_type(
                 kind,
                 Shape(
-                    lambda many: {name: there(one) for name, one in many.items()},
-                    lambda many: kind({name: back(one) for name, one in many.items()}),
+                    lambda many: {name: encode(one) for name, one in many.items()},
+                    lambda many: kind({name: decode(one) for name, one in many.items()}),
                 ),
             )
         if key is None and value is None and self._native and not always:
             return None
-        pair = [shape or Shape(_same, _same) for shape in (key, value)]
-        return _exactly(
+        pair = [shape or Shape(_identity, _identity) for shape in (key, value)]
+        return _exact_type(
             kind,
             Shape(  # stored as pairs, because JSON would turn non-string keys into strings
                 lambda many: [[pair[0].to_plain(name), pair[1].to_plain(one)] for name, one in many.items()],
@@ -263,20 +267,20 @@ class _Shapes:
         if all(shape is None or shape is _BYTES for shape in shapes):
             return _BYTES
         if len(shapes) == 1 and optional and shapes[0] is not None:
-            there, back = shapes[0].to_plain, shapes[0].from_plain
+            encode, decode = shapes[0].to_plain, shapes[0].from_plain
             return Shape(
-                lambda one: None if one is None else there(one),
-                lambda one: None if one is None else back(one),
+                lambda one: None if one is None else encode(one),
+                lambda one: None if one is None else decode(one),
             )
-        each = [shape or Shape(_same, _same) for shape in shapes]
+        each = [shape or Shape(_identity, _identity) for shape in shapes]
         kinds = [typing.get_origin(member) or member for member in members]
 
         def to_plain(value: Any) -> Any:
             if value is None:
                 return None
-            fitting = [place for place, kind in enumerate(kinds) if type(value) is kind]
-            fitting += [place for place, kind in enumerate(kinds) if isinstance(value, kind)]
-            return [fitting[0], each[fitting[0]].to_plain(value)]
+            matches = [index for index, kind in enumerate(kinds) if type(value) is kind]
+            matches += [index for index, kind in enumerate(kinds) if isinstance(value, kind)]
+            return [matches[0], each[matches[0]].to_plain(value)]
 
         return Shape(to_plain, lambda plain: None if plain is None else each[plain[0]].from_plain(plain[1]))
 
@@ -290,7 +294,9 @@ class _Shapes:
             return Shape(lambda one: one.value, kind)
         if issubclass(kind, tuple) and hasattr(kind, "_make"):  # a NamedTuple
             hints = _hints(hint, kind)
-            return self._row(kind, kind._make, [self.of(hints.get(name, Any)) for name in kind._fields])  # type: ignore
+            return self._fixed_tuple(
+                kind, kind._make, [self.of(hints.get(name, Any)) for name in kind._fields]
+            )  # type: ignore
         if dataclasses.is_dataclass(kind):
             return self._record(
                 hint, kind, {one.name: one.name if one.init else "" for one in dataclasses.fields(kind)}
@@ -309,17 +315,17 @@ class _Shapes:
             return None
         for base, to_plain in _SCALARS.items():
             if issubclass(kind, base):
-                return _exactly(kind, Shape(to_plain, kind))
-        raise _UnknownError(f"{kind.__module__}.{kind.__qualname__}")
+                return _exact_type(kind, Shape(to_plain, kind))
+        raise _UnsupportedTypeError(f"{kind.__module__}.{kind.__qualname__}")
 
     def _typed_dict(self, hint: Any, kind: type) -> Shape | None:
-        self._open[hint] = None
+        self._registered[hint] = None
         shapes = {name: self.of(one) for name, one in _hints(hint, kind).items()}
         if not any(shapes.values()):
-            del self._open[hint]
+            del self._registered[hint]
             return None
-        fields = {name: shape or Shape(_same, _same) for name, shape in shapes.items()}
-        shape = self._open[hint] = _exactly(
+        fields = {name: shape or Shape(_identity, _identity) for name, shape in shapes.items()}
+        shape = self._registered[hint] = _exact_type(
             dict,
             Shape(
                 lambda row: {name: fields[name].to_plain(one) for name, one in row.items()},
@@ -333,50 +339,52 @@ class _Shapes:
 
         ``arguments`` maps each field to its ``__init__`` parameter, or to "" if the field has ``init=False``.
         """
-        self._open[hint] = None
+        self._registered[hint] = None
         hints = _hints(hint, kind)
-        fields = {name: self.of(hints.get(name, Any)) or Shape(_same, _same) for name in arguments}
+        fields = {name: self.of(hints.get(name, Any)) or Shape(_identity, _identity) for name in arguments}
 
         def build(plain: Mapping[str, Any]) -> Any:
             values = {name: fields[name].from_plain(one) for name, one in plain.items()}
-            made = kind(**{arguments[name]: one for name, one in values.items() if arguments[name]})
+            instance = kind(**{arguments[name]: one for name, one in values.items() if arguments[name]})
             for name, one in values.items():
                 if not arguments[name]:
-                    object.__setattr__(made, name, one)
-            return made
+                    object.__setattr__(instance, name, one)
+            return instance
 
         shape = Shape(
             lambda one: {name: field.to_plain(getattr(one, name)) for name, field in fields.items()}, build
         )
-        self._open[hint] = shape
+        self._registered[hint] = shape
         return shape
 
 
 def _hints(hint: Any, kind: type) -> dict[str, Any]:
     """Return a class's field types, substituting type arguments such as ``User`` in ``Page[User]``."""
-    given = _given(kind, typing.get_args(hint))
-    return {name: _filled(one, given) for name, one in field_types(kind).items()}
+    type_arguments = _type_arguments(kind, typing.get_args(hint))
+    return {name: _substitute(one, type_arguments) for name, one in field_types(kind).items()}
 
 
-def _given(kind: type, args: tuple[Any, ...]) -> dict[Any, Any]:
+def _type_arguments(kind: type, args: tuple[Any, ...]) -> dict[Any, Any]:
     """Map the type variables of a class and its bases to their type arguments."""
-    given = dict(zip(getattr(kind, "__parameters__", ()), args, strict=False))
+    type_arguments = dict(zip(getattr(kind, "__parameters__", ()), args, strict=False))
     for base in vars(kind).get("__orig_bases__", kind.__bases__):
         origin = typing.get_origin(base) or base
         if isinstance(origin, type) and origin is not typing.Generic:
-            given |= _given(origin, tuple(_filled(arg, given) for arg in typing.get_args(base)))
-    return given
+            type_arguments |= _type_arguments(
+                origin, tuple(_substitute(arg, type_arguments) for arg in typing.get_args(base))
+            )
+    return type_arguments
 
 
-def _filled(hint: Any, given: Mapping[Any, Any]) -> Any:
+def _substitute(hint: Any, type_arguments: Mapping[Any, Any]) -> Any:
     """Substitute the type variables in ``hint``."""
     if isinstance(hint, typing.TypeVar):
-        return given.get(hint, Any)
+        return type_arguments.get(hint, Any)
     variables = () if isinstance(hint, type) else getattr(hint, "__parameters__", ())
-    return hint[tuple(given.get(one, Any) for one in variables)] if variables else hint
+    return hint[tuple(type_arguments.get(one, Any) for one in variables)] if variables else hint
 
 
-def _exactly(kind: type, shape: Shape) -> Shape:
+def _exact_type(kind: type, shape: Shape) -> Shape:
     """Restrict a shape to instances of exactly ``kind``, because a subclass would be read back as its
     base.
     """
@@ -389,5 +397,5 @@ def _exactly(kind: type, shape: Shape) -> Shape:
     return Shape(to_plain, shape.from_plain)
 
 
-def _same(value: Any) -> Any:
+def _identity(value: Any) -> Any:
     return value

@@ -6,9 +6,9 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.patterns.steps.steps import AskAll, Steps, read, write
-from pycluster.client.patterns.values.envelope import HEADER_BYTES, Entry, open_envelope, seal
-from pycluster.client.patterns.values.parts import cut, joined, keys_of
+from pycluster.client.patterns.steps.steps import SendAll, Steps, read, write
+from pycluster.client.patterns.values.envelope import HEADER_BYTES, Entry, pack_envelope, parse_envelope
+from pycluster.client.patterns.values.parts import join_parts, part_keys, split_envelope
 from pycluster.client.patterns.values.serializers import Codec
 from pycluster.runtime import clock
 
@@ -16,7 +16,7 @@ COMPRESS_ABOVE_DEFAULT: Final = 4 * 1024
 
 
 @attrs.frozen(eq=False)
-class Sealed:
+class EncodedValue:
     """An encoded value, ready to be stored.
 
     Attributes:
@@ -31,7 +31,7 @@ class Sealed:
 
 
 @attrs.frozen(eq=False)
-class Values:
+class ValueCodec:
     """Encodes and decodes the values of a cache.
 
     Attributes:
@@ -42,7 +42,7 @@ class Values:
     codec: Codec
     compress_above: int | None = COMPRESS_ABOVE_DEFAULT
 
-    def sealed(
+    def encode(
         self,
         key: str,
         value: Any,
@@ -52,8 +52,8 @@ class Values:
         tags: bytes = b"",
         flags: int = 0,
         entry_id: tuple[int, int] | None = None,
-        whole: bool = False,
-    ) -> Sealed:
+        never_split: bool = False,
+    ) -> EncodedValue:
         """Encode a value for storage. Raises SerializationError.
 
         Args:
@@ -61,11 +61,11 @@ class Values:
             value: Any value that the serializer supports.
             fresh_until_ms, cost_us, tags, flags, entry_id: See
             :mod:`~pycluster.client.patterns.values.envelope`.
-            whole: Never split the value. Required for values without a TTL, because parts are only removed by
+            never_split: Never split the value. Required for values without a TTL, because parts are only removed by
                 expiry.
         """
         code, payload = self.codec.dumps(value)
-        envelope = seal(
+        envelope = pack_envelope(
             payload,
             code=code,
             flags=flags,
@@ -75,33 +75,41 @@ class Values:
             entry_id=entry_id,
             compress_above=self.compress_above,
         )
-        entry = open_envelope(envelope)
+        entry = parse_envelope(envelope)
         assert isinstance(entry, Entry)
-        parts = None if whole else cut(key, envelope, entry.body_at - HEADER_BYTES, clock.new_token)
-        return Sealed(envelope, {}, entry) if parts is None else Sealed(parts.head, parts.rest, entry)
+        parts = (
+            None
+            if never_split
+            else split_envelope(key, envelope, entry.body_offset - HEADER_BYTES, clock.new_token)
+        )
+        return (
+            EncodedValue(envelope, {}, entry)
+            if parts is None
+            else EncodedValue(parts.head, parts.rest, entry)
+        )
 
-    def store_parts(self, sealed: Sealed, ttl_ms: int | None) -> Steps[None]:
+    def store_parts(self, encode: EncodedValue, ttl_ms: int | None) -> Steps[None]:
         """Store the value's parts, if any. Call this before storing its head."""
-        if sealed.parts:
+        if encode.parts:
             expiry = () if ttl_ms is None else ("PX", ttl_ms)
             requests = [
-                write("SET", key, part, *expiry, repeatable=True) for key, part in sealed.parts.items()
+                write("SET", key, part, *expiry, repeatable=True) for key, part in encode.parts.items()
             ]
-            for reply in (yield AskAll(requests)):
+            for reply in (yield SendAll(requests)):
                 if isinstance(reply, Exception):
                     raise reply
 
-    def gathered(self, key: str, entry: Entry) -> Steps[Entry | None]:
+    def reassemble(self, key: str, entry: Entry) -> Steps[Entry | None]:
         """Fetch the value's parts, if any, and reassemble it. Return None if a part is missing."""
-        keys = keys_of(key, entry)
+        keys = part_keys(key, entry)
         if not keys:
             return entry
-        pieces = yield AskAll([read("GET", part) for part in keys])
+        pieces = yield SendAll([read("GET", part) for part in keys])
         for piece in pieces:
             if isinstance(piece, Exception):
                 raise piece
-        return joined(entry, pieces)
+        return join_parts(entry, pieces)
 
-    def decoded(self, entry: Entry) -> Any:
+    def decode(self, entry: Entry) -> Any:
         """Decode an entry. Raises UnreadableValueError."""
         return self.codec.loads(entry.code, entry.payload())

@@ -14,7 +14,7 @@ from pycluster.client.patterns.cache.async_cache import AsyncCache
 from pycluster.client.patterns.errors import StaleCacheError
 
 
-class _Noted:
+class _ChangeSet:
     """The keys and tags that a transaction affects."""
 
     def __init__(self) -> None:
@@ -35,7 +35,7 @@ class _Noted:
         self._tags.clear()
 
 
-class AsyncChanges(_Noted):
+class AsyncChanges(_ChangeSet):
     """Records the keys and tags that a database transaction affects, and invalidates them after the commit.
 
     Run the transaction inside the ``async with`` block. If an exception rolls it back, the cache is left

@@ -15,7 +15,7 @@ from pycluster.client.patterns.cache.cache import Cache
 from pycluster.client.patterns.errors import StaleCacheError
 
 
-class _Noted:
+class _ChangeSet:
     """The keys and tags that a transaction affects."""
 
     def __init__(self) -> None:
@@ -36,7 +36,7 @@ class _Noted:
         self._tags.clear()
 
 
-class Changes(_Noted):
+class Changes(_ChangeSet):
     """Records the keys and tags that a database transaction affects, and invalidates them after the commit.
 
     Run the transaction inside the ``with`` block. If an exception rolls it back, the cache is left

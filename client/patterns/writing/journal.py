@@ -10,9 +10,19 @@ import attrs
 
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.errors import JournalFullError, LockTimeoutError, WriteBehindError
-from pycluster.client.patterns.locks.locking import Held, Locking
+from pycluster.client.patterns.locks.locking import Held, LockSteps
 from pycluster.client.patterns.steps.durations import Duration, milliseconds
-from pycluster.client.patterns.steps.steps import Ask, AskAll, Load, Pause, Renewal, Steps, block, read, write
+from pycluster.client.patterns.steps.steps import (
+    Load,
+    Renewal,
+    Send,
+    SendAll,
+    Sleep,
+    Steps,
+    block,
+    read,
+    write,
+)
 from pycluster.client.patterns.values.serializers import Codec
 from pycluster.runtime import clock
 
@@ -21,7 +31,7 @@ log = logging.getLogger(__name__)
 LOCK_TTL_S: Final = 10.0
 """TTL of the writer lock, which is how long changes wait after the writing process dies."""
 RENEW_MS: Final = 2_000
-PAUSE_MS: Final = 100
+POLL_INTERVAL_MS: Final = 100
 WAIT_MS: Final = 500
 RETRY_MS_MAX: Final = 30_000
 
@@ -65,28 +75,28 @@ class Journal:
         self.closing = False
         self.failure: Exception | None = None
         self._key, self._codec = key, codec
-        self._size, self._pending_max = batch, pending_max
-        self._interval_ms = milliseconds(interval, "interval", zero=True)
-        self._locking = Locking(key + ":writer", LOCK_TTL_S, 1.0, 0.5)
+        self._batch_size, self._pending_max = batch, pending_max
+        self._interval_ms = milliseconds(interval, "interval", allow_zero=True)
+        self._writer_lock = LockSteps(key + ":writer", LOCK_TTL_S, 1.0, 0.5)
         self._pending = 0
-        self._leave_at_ms: int | None = None
-        self._is_over = False
+        self._exit_at_ms: int | None = None
+        self._has_exited = False
 
     def add(self, key: str, value: Any) -> Steps[EntryId]:
         """Append a change and return its ID. Raises JournalFullError or SerializationError."""
         code, payload = self._codec.dumps(value)
         if self._pending >= self._pending_max:
-            self._pending = yield Ask(read("XLEN", self._key))
+            self._pending = yield Send(read("XLEN", self._key))
             if self._pending >= self._pending_max:
                 raise JournalFullError(self._pending, self.failure)
-        adding = write("XADD", self._key, "*", "k", key, "v", bytes((code,)) + payload, repeatable=True)
-        added, pending = yield AskAll([adding, read("XLEN", self._key)])
+        request = write("XADD", self._key, "*", "k", key, "v", bytes((code,)) + payload, repeatable=True)
+        added, pending = yield SendAll([request, read("XLEN", self._key)])
         if isinstance(added, Exception):
             raise added
         if not isinstance(pending, Exception):
             self._pending = pending
-        if self._is_over:
-            self._is_over = False  # warn only once per block
+        if self._has_exited:
+            self._has_exited = False  # warn only once per block
             log.warning(
                 "%s: set() was called after the with block exited; the change is not written until a "
                 "process is inside such a block",
@@ -96,47 +106,47 @@ class Journal:
 
     def serve(self) -> Steps[None]:
         """Flush changes whenever this process holds the writer lock, until :attr:`closing` is set."""
-        self._leave_at_ms, self._is_over = None, False
+        self._exit_at_ms, self._has_exited = None, False
         while True:
             try:
-                held = yield from self._locking.acquire()
+                held = yield from self._writer_lock.acquire()
                 try:
-                    yield from self._write_all(held)
+                    yield from self._flush(held)
                 finally:
-                    yield from self._locking.release(held)
+                    yield from self._writer_lock.release(held)
                 if self.closing:
                     return
             except LockTimeoutError:
-                if self.closing and (yield from self._is_left_to_another()):
+                if self.closing and (yield from self._can_exit()):
                     return
             except ClusterError as exc:
                 if self.closing:
                     self.failure = self.failure or exc
                     return
                 log.warning("%s: cannot flush the journal, will retry: %s", self._key, exc)
-                yield Pause(PAUSE_MS)
+                yield Sleep(POLL_INTERVAL_MS)
 
-    def _is_left_to_another(self) -> Steps[bool]:
+    def _can_exit(self) -> Steps[bool]:
         """Return whether the journal is empty or a live process is flushing it.
 
         The lock's holder is alive if the lock outlasts its TTL, because a dead process cannot renew it.
         """
-        if not (yield Ask(read("XLEN", self._key))):
+        if not (yield Send(read("XLEN", self._key))):
             return True
         now_ms = clock.monotonic_ms()
-        if self._leave_at_ms is None:
-            self._leave_at_ms = now_ms + (yield from self._locking.left_ms()) + PAUSE_MS
-        return now_ms >= self._leave_at_ms
+        if self._exit_at_ms is None:
+            self._exit_at_ms = now_ms + (yield from self._writer_lock.remaining_ms()) + POLL_INTERVAL_MS
+        return now_ms >= self._exit_at_ms
 
-    def _write_all(self, held: Held) -> Steps[None]:
-        retry_ms = PAUSE_MS
+    def _flush(self, held: Held) -> Steps[None]:
+        retry_ms = POLL_INTERVAL_MS
         while True:
-            yield from self._locking.renew(held)
-            entries = yield from self._waiting()
+            yield from self._writer_lock.renew(held)
+            entries = yield from self._next_entries()
             if entries:
                 self.batch = self._latest(entries)
                 try:
-                    yield Load(self._key, None, Renewal(lambda: self._locking.renew(held), RENEW_MS))
+                    yield Load(self._key, None, Renewal(lambda: self._writer_lock.renew(held), RENEW_MS))
                 except Exception as exc:
                     log.warning(
                         "%s: failed to write %d changes; they remain in the journal: %r",
@@ -147,64 +157,64 @@ class Journal:
                     self.failure = exc
                     if self.closing:
                         return
-                    yield from self._rest(held, retry_ms)
+                    yield from self._back_off(held, retry_ms)
                     retry_ms = min(2 * retry_ms, RETRY_MS_MAX)
                     continue
-                yield Ask(write("XDEL", self._key, *(entry[0] for entry in entries), repeatable=True))
-                self.failure, retry_ms = None, PAUSE_MS
+                yield Send(write("XDEL", self._key, *(entry[0] for entry in entries), repeatable=True))
+                self.failure, retry_ms = None, POLL_INTERVAL_MS
             elif self.closing:
                 return
 
-    def _waiting(self) -> Steps[Sequence[Any]]:
+    def _next_entries(self) -> Steps[Sequence[Any]]:
         """Return the oldest journal entries. Waits briefly for the first entry, then for the batch to
         fill.
         """
         if not self.closing:
-            args = ("XREAD", "COUNT", self._size, "BLOCK", WAIT_MS, "STREAMS", self._key, "0")
-            found = yield Ask(block(*args, key=self._key, for_ms=WAIT_MS))
+            args = ("XREAD", "COUNT", self._batch_size, "BLOCK", WAIT_MS, "STREAMS", self._key, "0")
+            found = yield Send(block(*args, key=self._key, block_ms=WAIT_MS))
             if not found:
                 return ()
             entries: Sequence[Any] = next(iter(found.values())) if isinstance(found, dict) else found[0][1]
-            if len(entries) >= self._size:
+            if len(entries) >= self._batch_size:
                 return entries
-            for _ in range(0, self._interval_ms, PAUSE_MS):
+            for _ in range(0, self._interval_ms, POLL_INTERVAL_MS):
                 if self.closing:
                     break
-                yield Pause(min(PAUSE_MS, self._interval_ms))
-        oldest: Sequence[Any] = yield Ask(read("XRANGE", self._key, "-", "+", "COUNT", self._size))
+                yield Sleep(min(POLL_INTERVAL_MS, self._interval_ms))
+        oldest: Sequence[Any] = yield Send(read("XRANGE", self._key, "-", "+", "COUNT", self._batch_size))
         return oldest
 
     def _latest(self, entries: Sequence[Any]) -> tuple[Change, ...]:
         """Return the latest change of each key, in journal order."""
         latest: dict[str, Change] = {}
-        for identity, (_, key, _, stored) in entries:
+        for stream_id, (_, key, _, stored) in entries:
             name = key.decode("utf-8", "surrogateescape")
             latest.pop(name, None)
-            latest[name] = Change(_entry_id(identity), name, self._codec.loads(stored[0], stored[1:]))
+            latest[name] = Change(_entry_id(stream_id), name, self._codec.loads(stored[0], stored[1:]))
         return tuple(latest.values())
 
-    def _rest(self, held: Held, duration_ms: int) -> Steps[None]:
-        for waited_ms in range(0, duration_ms, PAUSE_MS):
+    def _back_off(self, held: Held, duration_ms: int) -> Steps[None]:
+        for waited_ms in range(0, duration_ms, POLL_INTERVAL_MS):
             if self.closing:
                 return
             if waited_ms % 5_000 == 0:
-                yield from self._locking.renew(held)
-            yield Pause(PAUSE_MS)
+                yield from self._writer_lock.renew(held)
+            yield Sleep(POLL_INTERVAL_MS)
 
-    def ended(self) -> Steps[None]:
+    def finish(self) -> Steps[None]:
         """Mark the block as exited. Raises WriteBehindError if a failure left changes unwritten."""
-        self._is_over = True
+        self._has_exited = True
         if self.failure is None:
             return
         pending: Any = "some"
         try:
-            pending = yield Ask(read("XLEN", self._key))
+            pending = yield Send(read("XLEN", self._key))
         except ClusterError as exc:
             log.warning("%s: failed to count the unwritten changes: %s", self._key, exc)
         if pending:
             raise WriteBehindError(pending, self.failure) from self.failure
 
 
-def _entry_id(identity: bytes) -> EntryId:
-    time_ms, _, number = identity.partition(b"-")
+def _entry_id(stream_id: bytes) -> EntryId:
+    time_ms, _, number = stream_id.partition(b"-")
     return int(time_ms), int(number)

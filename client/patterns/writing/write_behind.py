@@ -12,7 +12,7 @@ from anyio.abc import TaskGroup
 from pycluster.client.patterns.cache.async_cache import AsyncCache
 from pycluster.client.patterns.cache.cache import Cache
 from pycluster.client.patterns.steps.durations import Duration, milliseconds
-from pycluster.client.patterns.writing.accepting import Accepting
+from pycluster.client.patterns.writing.accepting import ChangeIntake
 from pycluster.client.patterns.writing.journal import Change, Journal
 
 BATCH_DEFAULT: Final = 100
@@ -54,7 +54,7 @@ class WriteBehind:
         self._cache, self._write = cache, write
         codec = cache.store.values.codec
         self._journal = Journal(f"{cache.prefix}journal:{name}", codec, batch, interval, pending_max)
-        self._accepting = Accepting(self._journal, cache.store, milliseconds(ttl, "ttl"))
+        self._intake = ChangeIntake(self._journal, cache.store, milliseconds(ttl, "ttl"))
         self._thread: threading.Thread | None = None
 
     def set(self, key: str, value: Any, *, tags: Iterable[str] = ()) -> None:
@@ -66,7 +66,7 @@ class WriteBehind:
             JournalFullError: too many changes are pending, and this change was rejected.
             SerializationError: the value cannot be serialized.
         """
-        self._cache.run(self._accepting.accept(key, value, tags))
+        self._cache.run(self._intake.accept(key, value, tags))
         self._cache.drop_copies([key])
 
     def _serve(self) -> None:
@@ -83,7 +83,7 @@ class WriteBehind:
         self._journal.closing = True
         if self._thread is not None:
             self._thread.join()
-        self._cache.run(self._journal.ended())
+        self._cache.run(self._journal.finish())
 
 
 class AsyncWriteBehind:
@@ -103,12 +103,12 @@ class AsyncWriteBehind:
         self._cache, self._write = cache, write
         codec = cache.store.values.codec
         self._journal = Journal(f"{cache.prefix}journal:{name}", codec, batch, interval, pending_max)
-        self._accepting = Accepting(self._journal, cache.store, milliseconds(ttl, "ttl"))
+        self._intake = ChangeIntake(self._journal, cache.store, milliseconds(ttl, "ttl"))
         self._tasks: TaskGroup | None = None
 
     async def set(self, key: str, value: Any, *, tags: Iterable[str] = ()) -> None:
         """Cache a value and queue it for writing. See :meth:`WriteBehind.set`."""
-        await self._cache.run(self._accepting.accept(key, value, tags))
+        await self._cache.run(self._intake.accept(key, value, tags))
         self._cache.drop_copies([key])
 
     async def _serve(self) -> None:
@@ -125,4 +125,4 @@ class AsyncWriteBehind:
         self._journal.closing = True
         assert self._tasks is not None
         await self._tasks.__aexit__(None, None, None)
-        await self._cache.run(self._journal.ended())
+        await self._cache.run(self._journal.finish())

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, Generic, TypedDict, TypeVar
 
 from pycluster.client.patterns.cache.cache import Cache
-from pycluster.client.patterns.steps.compare import Comparing
+from pycluster.client.patterns.steps.compare import CompareAndSet
 from pycluster.client.patterns.steps.durations import Duration, milliseconds
 from pycluster.client.patterns.writing.writing import write_through
 
@@ -17,12 +17,12 @@ V = TypeVar("V")
 SAVE_TIMEOUT_DEFAULT_S: Final = 10.0
 
 
-class _Times(TypedDict):
+class _Durations(TypedDict):
     ttl_ms: int
     timeout_ms: int
 
 
-def _times(ttl: Duration, save_timeout: Duration) -> _Times:
+def _durations(ttl: Duration, save_timeout: Duration) -> _Durations:
     return {"ttl_ms": milliseconds(ttl, "ttl"), "timeout_ms": milliseconds(save_timeout, "save_timeout")}
 
 
@@ -48,8 +48,8 @@ class WriteThrough(Generic[V]):
         save_timeout: Duration = SAVE_TIMEOUT_DEFAULT_S,
     ) -> None:
         self._cache, self._save = cache, save
-        self._times = _times(ttl, save_timeout)
-        self._comparing = Comparing()
+        self._durations = _durations(ttl, save_timeout)
+        self._cas = CompareAndSet()
 
     def set(self, key: str, value: V, *, tags: Iterable[str] = ()) -> None:
         """Save a value to the database and cache it.
@@ -60,6 +60,6 @@ class WriteThrough(Generic[V]):
             StaleCacheError: the value was saved, but the cache could not be updated.
             SerializationError: the value cannot be cached, and was not saved either.
         """
-        steps = write_through(self._cache.store, self._comparing, key, value, tags, **self._times)
+        steps = write_through(self._cache.store, self._cas, key, value, tags, **self._durations)
         self._cache.run(steps, functools.partial(self._save, key, value))
         self._cache.drop_copies([key])

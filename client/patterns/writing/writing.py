@@ -7,12 +7,12 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from pycluster.client.errors import ClusterError
-from pycluster.client.patterns.cache.load_locks import waking
+from pycluster.client.patterns.cache.load_locks import wakeup_commands
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import StaleCacheError
-from pycluster.client.patterns.steps.compare import Comparing
-from pycluster.client.patterns.steps.steps import Ask, AskAll, Load, Renewal, Steps, write
+from pycluster.client.patterns.steps.compare import CompareAndSet
+from pycluster.client.patterns.steps.steps import Load, Renewal, Send, SendAll, Steps, write
 from pycluster.client.patterns.values.envelope import LoadLock
 from pycluster.runtime import clock
 
@@ -24,7 +24,7 @@ _WRITER: Final = b"w"
 
 def write_through(
     store: Store,
-    comparing: Comparing,
+    cas: CompareAndSet,
     key: str,
     value: Any,
     names: Iterable[str],
@@ -36,66 +36,68 @@ def write_through(
     full_key = store.prefix + key
     tags = Tags.of(store.prefix, names)
     store.values.codec.dumps(value)  # fail before saving if the value cannot be cached
-    load_lock, alone, listed = LoadLock(_WRITER + clock.new_token().encode()), False, b""
+    load_lock, is_sole_writer, tag_versions = LoadLock(_WRITER + clock.new_token().encode()), False, b""
     try:
         try:
-            listed = yield from tags.ensured(ttl_ms)
-            before = yield Ask(
+            tag_versions = yield from tags.ensure_versions(ttl_ms)
+            previous = yield Send(
                 write("SET", full_key, load_lock.raw, "PX", timeout_ms, "GET", repeatable=True)
             )
             # With two concurrent writers, neither can know whose value was saved last.
-            alone = before is None or not before.startswith(LoadLock(_WRITER).raw)
+            is_sole_writer = previous is None or not previous.startswith(LoadLock(_WRITER).raw)
         except ClusterError as exc:
             log.warning("saving %s without caching it: %s", full_key, exc)
         store.flights.forget(full_key)
 
         def renew() -> Steps[bool]:
-            return comparing.replace(full_key, load_lock.raw, load_lock.raw, timeout_ms)
+            return cas.replace(full_key, load_lock.raw, load_lock.raw, timeout_ms)
 
-        yield Load(full_key, None, Renewal(renew, max(1, timeout_ms // 3)) if alone else None)
-        stored = alone and (yield from _store(store, comparing, full_key, value, ttl_ms, listed, load_lock))
+        yield Load(full_key, None, Renewal(renew, max(1, timeout_ms // 3)) if is_sole_writer else None)
+        stored = is_sole_writer and (
+            yield from _store(store, cas, full_key, value, ttl_ms, tag_versions, load_lock)
+        )
     except GeneratorExit:
         raise
     except BaseException:
         try:
-            yield from _leave_empty(full_key, load_lock)
+            yield from _invalidate(full_key, load_lock)
         except StaleCacheError as exc:
             log.warning("%s", exc)
         raise
     if not stored:
-        yield from _leave_empty(full_key, load_lock)
+        yield from _invalidate(full_key, load_lock)
 
 
 def _store(
     store: Store,
-    comparing: Comparing,
+    cas: CompareAndSet,
     full_key: str,
     value: Any,
     ttl_ms: int,
-    listed: bytes,
+    tag_versions: bytes,
     load_lock: LoadLock,
 ) -> Steps[bool]:
     """Replace the load lock with the value. Return False if the lock is gone or the cluster is
     unavailable.
     """
-    sealed = store.values.sealed(full_key, value, fresh_until_ms=clock.unix_ms() + ttl_ms, tags=listed)
+    encoded = store.values.encode(full_key, value, fresh_until_ms=clock.unix_ms() + ttl_ms, tags=tag_versions)
     try:
-        yield from store.values.store_parts(sealed, ttl_ms)
-        others = waking(full_key, load_lock)
-        reply, *_ = yield from comparing.replace_and(full_key, load_lock.raw, sealed.head, ttl_ms, others)
+        yield from store.values.store_parts(encoded, ttl_ms)
+        wakeups = wakeup_commands(full_key, load_lock)
+        reply, *_ = yield from cas.replace_and(full_key, load_lock.raw, encoded.head, ttl_ms, wakeups)
     except ClusterError as exc:
         log.warning("saved %s but failed to cache it: %s", full_key, exc)
         return False
     return bool(reply)
 
 
-def _leave_empty(full_key: str, load_lock: LoadLock) -> Steps[None]:
+def _invalidate(full_key: str, load_lock: LoadLock) -> Steps[None]:
     """Delete the key so that the next reader reloads it, as the saved value is unknown. Raises
     StaleCacheError.
     """
-    commands = [write("UNLINK", full_key, repeatable=True), *waking(full_key, load_lock)]
+    commands = [write("UNLINK", full_key, repeatable=True), *wakeup_commands(full_key, load_lock)]
     try:
-        reply = (yield AskAll(commands, closing=True))[0]
+        reply = (yield SendAll(commands, cleanup=True))[0]
         if isinstance(reply, Exception):
             raise reply
     except ClusterError as exc:

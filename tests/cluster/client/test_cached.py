@@ -458,7 +458,7 @@ def test_who_waits_for_another_process_leaves_connections_to_commands(address: t
             wait_until(lambda: all(other.exists(f"busy{n}") for n in range(10)), "all load locks")
             cache = Cache(cluster)
             waiting = [pool.submit(cache.get_or_load, f"busy{n}", lambda: 2, 60) for n in range(10)]
-            wait_until(lambda: len(cache._reading.flights) == 10, "all waiting")
+            wait_until(lambda: len(cache._read_through.flights) == 10, "all waiting")
             began_s = time.monotonic()
             for _ in range(20):
                 cluster.ping()

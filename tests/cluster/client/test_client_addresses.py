@@ -14,7 +14,7 @@ from client_servers.scripted import HOST, ScriptedServer, in_turn
 from support.ports import free_port
 
 from pycluster.client.connections import dialing
-from pycluster.client.connections.dialing import ATTEMPT_DELAY_MS, AddressInfo, in_turns
+from pycluster.client.connections.dialing import ATTEMPT_DELAY_MS, AddressInfo, interleave_families
 from pycluster.client.errors import ConnectionFailedError, DeadlineExceededError, NoNodeReachableError
 
 NAME = "node.example"
@@ -92,4 +92,4 @@ def test_families_take_turns() -> None:
         return family, socket.SOCK_STREAM, 6, "", (host, 1)
 
     found = [info(socket.AF_INET6, "::1"), info(socket.AF_INET6, "::2"), info(socket.AF_INET, "127.0.0.1")]
-    assert [target[0] for *_, target in in_turns(found)] == ["::1", "127.0.0.1", "::2"]
+    assert [target[0] for *_, target in interleave_families(found)] == ["::1", "127.0.0.1", "::2"]

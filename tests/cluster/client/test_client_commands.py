@@ -314,11 +314,11 @@ def test_the_built_in_table_says_what_the_server_says(valkey_cluster: ValkeyClus
         if name in only_in_redis:
             continue
         flags, first = known[name]
-        assert spec.stateful or not spec.key_at or spec.key_at == first, name
-        assert bool(spec.count_at or spec.options) <= (b"movablekeys" in flags), name
-        assert (spec.access is Access.READ) == (b"readonly" in flags) or not (spec.key_at or spec.count_at), (
-            name
-        )
+        assert spec.stateful or not spec.key_index or spec.key_index == first, name
+        assert bool(spec.numkeys_index or spec.options) <= (b"movablekeys" in flags), name
+        assert (spec.access is Access.READ) == (b"readonly" in flags) or not (
+            spec.key_index or spec.numkeys_index
+        ), name
 
 
 @pytest.mark.parametrize("key", [b"", b"{}", b"{a}b", b"a{b}{c}", b"\x00\xff\r\n{\x01}", "é{ü}".encode()])

@@ -20,7 +20,7 @@ from support.waiting import wait_until
 
 from pycluster import client as client_package
 from pycluster.client import AsyncCluster, Cluster
-from pycluster.client.connections.asyncio_line import AsyncioLine
+from pycluster.client.connections.asyncio_line import AsyncioMultiplexer
 
 CLIENT_DIRECTORY = client_package.__path__[0]
 
@@ -114,10 +114,10 @@ def test_an_interrupted_task_loses_no_connection_either() -> None:
 
 
 def test_commands_whose_sending_was_interrupted_are_sent_soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    original = AsyncioLine._send_all
-    interrupted: list[AsyncioLine] = []
+    original = AsyncioMultiplexer._send_all
+    interrupted: list[AsyncioMultiplexer] = []
 
-    def send_all(line: AsyncioLine) -> None:
+    def send_all(line: AsyncioMultiplexer) -> None:
         if line._sending and not interrupted:
             interrupted.append(line)
             raise TimeLimitError
@@ -128,7 +128,7 @@ def test_commands_whose_sending_was_interrupted_are_sent_soon(monkeypatch: pytes
             assert await client.get("a") == b"a"
             assert list(await asyncio.gather(client.get("b"), client.get("c"))) == [b"b", b"c"]
 
-    monkeypatch.setattr(AsyncioLine, "_send_all", send_all)
+    monkeypatch.setattr(AsyncioMultiplexer, "_send_all", send_all)
     with ScriptedServer(echo) as server:
         asyncio.run(main())
     assert interrupted

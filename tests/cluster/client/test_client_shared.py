@@ -80,7 +80,7 @@ def test_a_client_that_is_closed_while_it_connects_leaves_no_connection(
 
         monkeypatch.setattr(AsyncConnection, "open", open_late)
         assert await client.get("key") == b"key"
-        assert client._executor.connections.lines._lines == {}
+        assert client._executor.connections.multiplexers._multiplexers == {}
 
     with ScriptedServer(echo) as server:
         anyio.run(main, backend=backend)

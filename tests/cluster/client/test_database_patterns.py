@@ -33,7 +33,7 @@ from pycluster.client.patterns import (
     WriteThrough,
 )
 from pycluster.client.patterns.steps.steps import Steps
-from pycluster.client.patterns.writing.accepting import Accepting
+from pycluster.client.patterns.writing.accepting import ChangeIntake
 from pycluster.client.patterns.writing.journal import Journal
 
 
@@ -239,7 +239,7 @@ def test_a_change_that_comes_late_to_the_cache_does_not_replace_a_later_one(
     with Cluster(*scripted) as cluster:
         cache = Cache(cluster, prefix="late:")
         journal = Journal("late:journal", cache.store.values.codec, 100, 1, 100)
-        accepting = Accepting(journal, cache.store, 60_000)
+        accepting = ChangeIntake(journal, cache.store, 60_000)
         earlier, later = accepting.accept("a", 1, ()), accepting.accept("a", 2, ())
         cache.run(interrupted(earlier, lambda: cache.run(later)))
         assert cache.get("a") == 2

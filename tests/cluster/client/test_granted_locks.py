@@ -13,7 +13,7 @@ from support.waiting import wait_until
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache
 from pycluster.client.patterns.cache.grants import GRANT_MS, Grants
-from pycluster.client.patterns.cache.load_locks import DEAD_MS, LOCK_MS
+from pycluster.client.patterns.cache.load_locks import HOLDER_TIMEOUT_MS, LOCK_MS
 from pycluster.runtime import clock
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -93,7 +93,7 @@ def test_a_lock_that_nobody_knows_of_is_not_waited_for_as_long_as_a_dead_loaders
         assert cluster.execute("GETORLOCK", "unheard", Grants(clock.monotonic_ms).offer(), GRANT_MS) == 1
         began_s = time.monotonic()
         assert Cache(cluster).get_or_load("unheard", lambda: 7, 60) == 7
-        assert time.monotonic() - began_s < DEAD_MS / 1_000
+        assert time.monotonic() - began_s < HOLDER_TIMEOUT_MS / 1_000
 
 
 def _is_renewed(node: tuple[str, int], key: str) -> bool:

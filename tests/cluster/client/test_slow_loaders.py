@@ -17,7 +17,7 @@ from client_servers.valkey import ValkeyCluster
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache
-from pycluster.client.patterns.cache.load_locks import DEAD_MS
+from pycluster.client.patterns.cache.load_locks import HOLDER_TIMEOUT_MS
 
 FORKED = multiprocessing.get_context("fork")
 
@@ -80,7 +80,7 @@ def test_a_lease_lives_as_long_as_its_loader(valkey_cluster: ValkeyCluster) -> N
         cluster.delete("long", "long:calls")
 
         def load() -> int:
-            time.sleep(DEAD_MS / 1_000 + 1)
+            time.sleep(HOLDER_TIMEOUT_MS / 1_000 + 1)
             return cluster.incr("long:calls")
 
         assert (

@@ -13,7 +13,7 @@ from pycluster.client.address import Address
 from pycluster.client.errors import ConnectionLostError, error_from_reply
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
-from pycluster.client.routing.batch import Batch, Item, Share
+from pycluster.client.routing.batch import Batch, BatchItem, NodeBatch
 
 NODES = (A, B, C)
 ROUNDS_MAX = 60
@@ -46,7 +46,9 @@ class Cluster:
     draw: Any
     executed: list[int] = attrs.field(factory=list)
 
-    def answer(self, share: Share, numbers: dict[int, int]) -> tuple[list[Any], ConnectionLostError | None]:
+    def answer(
+        self, share: NodeBatch, numbers: dict[int, int]
+    ) -> tuple[list[Any], ConnectionLostError | None]:
         replies: list[Any] = []
         asking = False
         for item in share.items:
@@ -61,7 +63,7 @@ class Cluster:
             asking = False
         return replies, None
 
-    def _answer_one(self, item: Item, address: Address, asking: bool, number: int) -> Any:
+    def _answer_one(self, item: BatchItem, address: Address, asking: bool, number: int) -> Any:
         assert item.slot is not None
         owner = self.owners[item.slot]
         if address != owner and not asking:
@@ -96,8 +98,8 @@ def test_every_command_ends_with_its_own_reply_or_an_error_and_no_write_is_repea
         rounds += 1
         assert rounds < ROUNDS_MAX, "retries are bounded"
         now_ms += batch.wait_ms(now_ms)
-        for share in batch.shares(now_ms):
-            batch.settle(share, *cluster.answer(share, numbers), now_ms=now_ms)
+        for share in batch.node_batches(now_ms):
+            batch.handle_replies(share, *cluster.answer(share, numbers), now_ms=now_ms)
     for number, (item, (_, access)) in enumerate(zip(items, words, strict=True)):
         times = cluster.executed.count(number)
         if isinstance(item.reply, Exception):
@@ -121,8 +123,8 @@ def test_commands_on_one_slot_keep_their_order_through_moved(
     cluster = Cluster({slot: data.draw(st.sampled_from(NODES)) for slot in slots}, always_execute)
     numbers = {id(item): number for number, item in enumerate(items)}
     while batch.pending:
-        for share in batch.shares(0):
-            batch.settle(share, *cluster.answer(share, numbers), now_ms=0)
+        for share in batch.node_batches(0):
+            batch.handle_replies(share, *cluster.answer(share, numbers), now_ms=0)
     assert [item.reply for item in items] == list(range(len(items)))
     for slot in slots:
         order = [number for number in cluster.executed if items[number].slot == slot]

@@ -28,19 +28,19 @@ def test_a_node_is_reached_at_the_socket_that_it_has_named(tmp_path: Path) -> No
     sockets = UnixSockets()
     with listening(tmp_path / "a") as answer:
         assert sockets.connect(NODE) is None
-        sockets.hear(NODE, answer, US)
+        sockets.handle_discovery_reply(NODE, answer, US)
         connected = sockets.connect(NODE)
         assert connected is not None
         with connected:
             assert own_address(connected) == str(tmp_path / "a")
-            sockets.hear(NODE, answer, own_address(connected))
+            sockets.handle_discovery_reply(NODE, answer, own_address(connected))
     assert sockets.connect(NODE) is None
 
 
 def test_a_proxy_is_not_passed_over(tmp_path: Path) -> None:
     sockets = UnixSockets()
     with listening(tmp_path / "a") as answer:
-        sockets.hear(NODE, answer, "127.0.0.1:5001")
+        sockets.handle_discovery_reply(NODE, answer, "127.0.0.1:5001")
         assert sockets.connect(NODE) is None
 
 
@@ -48,24 +48,24 @@ def test_nobody_hears_a_password_who_is_another_user(tmp_path: Path) -> None:
     sockets = UnixSockets()
     with listening(tmp_path / "a") as [path, user, *rest]:
         assert isinstance(user, int)
-        sockets.hear(NODE, [path, user + 1, *rest], US)
+        sockets.handle_discovery_reply(NODE, [path, user + 1, *rest], US)
         assert sockets.connect(NODE) is None
 
 
 def test_another_node_at_the_same_path_is_not_taken_for_this_one(tmp_path: Path) -> None:
     sockets = UnixSockets()
     with listening(tmp_path / "a") as answer:
-        sockets.hear(NODE, answer, US)
+        sockets.handle_discovery_reply(NODE, answer, US)
         [path, user, _run, address] = answer
         for other in ([path, user, b"b" * 40, address], ResponseError("ERR unknown"), None):
             with pytest.raises(ConnectionFailedError, match="another process listens"):
-                sockets.hear(NODE, other, str(tmp_path / "a"))
+                sockets.handle_discovery_reply(NODE, other, str(tmp_path / "a"))
 
 
 @pytest.mark.parametrize("answer", [None, b"OK", [], [b"/a"], ResponseError("ERR unknown subcommand")])
 def test_servers_without_such_a_socket_are_reached_by_tcp(answer: object) -> None:
     sockets = UnixSockets()
-    sockets.hear(NODE, answer, US)
+    sockets.handle_discovery_reply(NODE, answer, US)
     assert sockets.connect(NODE) is None
 
 

@@ -24,7 +24,7 @@ def ends():
 @pytest.mark.parametrize("last_is_binary", [False, True])
 def test_push_messages_are_no_replies_and_later_replies_stay(ends, piece_bytes, last_is_binary):
     channel, server = ends
-    channel.keep_pushes()
+    channel.enable_push_queue()
     replies: list[object] = []
     for start in range(0, len(STREAM), piece_bytes):
         server.sendall(STREAM[start : start + piece_bytes])

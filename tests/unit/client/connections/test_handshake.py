@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from pycluster.client.address import Address
-from pycluster.client.connections.handshake import greet
+from pycluster.client.connections.handshake import handshake_steps
 from pycluster.client.errors import AuthenticationError, ConnectionFailedError, LoadingError, error_from_reply
 from pycluster.client.options import ClientOptions, ReadFrom
 from pycluster.runtime.member_login import INTERNAL_USER, NUMBER_DIGITS
@@ -16,7 +16,7 @@ LIBRARY = ("CLIENT", "SETINFO", "LIB-NAME", "pycluster")
 
 def talk(options: ClientOptions, *answers: Sequence[Any]) -> tuple[list[list[tuple[Any, ...]]], int]:
     """Play the server: the commands of each round, and the protocol agreed on."""
-    greeting = greet(options, NODE)
+    greeting = handshake_steps(options, NODE)
     rounds = [list(next(greeting))]
     for replies in answers:
         try:
@@ -61,7 +61,7 @@ def test_a_wrong_password_is_reported_as_such() -> None:
 
 @pytest.mark.parametrize("decode", [True, False], ids=["text", "bytes"])
 def test_a_member_of_the_cluster_logs_in_whether_replies_are_text_or_bytes(decode: bool) -> None:
-    greeting = greet(ClientOptions(username=INTERNAL_USER, password="secret"), NODE)
+    greeting = handshake_steps(ClientOptions(username=INTERNAL_USER, password="secret"), NODE)
     [(*_words, number)] = next(greeting)
     theirs = "0" * NUMBER_DIGITS
     proof = hmac.digest(b"secret", f"pycluster login of the node {number}{theirs}".encode(), "sha256").hex()

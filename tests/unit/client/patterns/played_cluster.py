@@ -15,17 +15,17 @@ import attrs
 
 from pycluster.client.errors import ResponseError
 from pycluster.client.options import ClientOptions
-from pycluster.client.patterns.cache.loading_many import LoadingMany
-from pycluster.client.patterns.cache.lookup import Wanted
+from pycluster.client.patterns.cache.loading_many import BatchLoad
+from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.read_through import ReadThrough
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
-from pycluster.client.patterns.steps.compare import Comparing
-from pycluster.client.patterns.steps.steps import Ask, AskAll, InBackground, Load, Pause, Renewal, WaitFor
-from pycluster.client.patterns.values.envelope import Entry, open_envelope
+from pycluster.client.patterns.steps.compare import CompareAndSet
+from pycluster.client.patterns.steps.steps import InBackground, Load, Renewal, Send, SendAll, Sleep, WaitFor
+from pycluster.client.patterns.values.envelope import Entry, parse_envelope
 from pycluster.client.patterns.values.serializers import JSON, Codec
-from pycluster.client.patterns.values.values import Values
+from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.patterns.writing.writing import write_through
 from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.client.routing.router import Router
@@ -129,7 +129,7 @@ class Task:
     has_renewed: bool = False
     loading: int | None = None
     saving: int | None = None
-    many: LoadingMany | None = None
+    many: BatchLoad | None = None
     context: Context = attrs.field(factory=Context)
 
 
@@ -164,7 +164,7 @@ class World:
     def __attrs_post_init__(self) -> None:
         grants = {"valkey": None, "pycluster": lambda: True, "busy": lambda: self.rng.random() < 0.5}
         self.keys = Keys(lambda: self.now_ms, grants[self.server])
-        values = Values(Codec(JSON))
+        values = ValueCodec(Codec(JSON))
         self.readers = [
             ReadThrough(
                 values,
@@ -181,7 +181,7 @@ class World:
 
     def call(self, process: int | None = None) -> Task:
         """Somebody wants the value."""
-        steps = self._reader(process).fetch(Wanted("key", self.tags, self.policy))
+        steps = self._reader(process).fetch(CacheRequest("key", self.tags, self.policy))
         return self._begin(Task(steps, self.floor))
 
     def _reader(self, process: int | None) -> ReadThrough:
@@ -189,9 +189,9 @@ class World:
 
     def call_many(self, process: int | None = None, names: Sequence[str] = ()) -> Task:
         """Somebody wants some values, which are the same here: the version at which they were loaded."""
-        wanted = {key: Wanted(key, self.tags, self.policy) for key in KEYS}
+        wanted = {key: CacheRequest(key, self.tags, self.policy) for key in KEYS}
         names = list(names) or self.rng.sample(KEYS, self.rng.randrange(1, len(KEYS) + 1))
-        many = LoadingMany(self._reader(process), {name: wanted[name] for name in names})
+        many = BatchLoad(self._reader(process), {name: wanted[name] for name in names})
 
         def oldest() -> Generator[Any, Any, int]:
             found = yield from many.fetch()
@@ -216,18 +216,18 @@ class World:
         """Somebody writes a value through the cache."""
         store = self.rng.choice(self.stores)
         steps = write_through(
-            store, Comparing(), "key", value, self.tags.names, ttl_ms=10_000, timeout_ms=1_000
+            store, CompareAndSet(), "key", value, self.tags.names, ttl_ms=10_000, timeout_ms=1_000
         )
         self._begin(Task(steps, -1, saving=value))
 
     def cached(self) -> Any:
         """What a reader would find in the cache; None if he would have to load."""
         raw = self.keys.get("key")
-        found = None if raw is None else open_envelope(raw)
+        found = None if raw is None else parse_envelope(raw)
         versions = [self.keys.get(key) for key in self.tags.keys]
-        if not isinstance(found, Entry) or found.tags != self.tags.listed(versions):
+        if not isinstance(found, Entry) or found.tags != self.tags.encode_versions(versions):
             return None
-        return self.stores[0].values.decoded(found)
+        return self.stores[0].values.decode(found)
 
     def _begin(self, task: Task) -> Task:
         self.tasks.append(task)
@@ -276,16 +276,16 @@ class World:
 
     def _may_be_cancelled(self, task: Task) -> bool:
         """Once, and not while it clears up."""
-        closing = isinstance(task.step, AskAll) and task.step.closing
+        closing = isinstance(task.step, SendAll) and task.step.cleanup
         return not (task.cancelled or closing) and (task.floor >= 0 or task.saving is not None)
 
     def _execute(self, task: Task) -> Any:
         step, waited_ms = task.step, self.now_ms - task.since_ms
         match step:
-            case Ask():
+            case Send():
                 reply = self.keys.execute(step.request.args)
                 return None if reply is NOT_YET and waited_ms > step.request.block_ms else reply
-            case AskAll():
+            case SendAll():
                 return [self.keys.execute(request.args) for request in step.requests]
             case Load():
                 if task.loading is None:
@@ -303,7 +303,7 @@ class World:
                 return value if task.many is None else dict.fromkeys(task.many.missing, value)
             case WaitFor():
                 return True if step.event.happened else (False if waited_ms > step.timeout_ms else NOT_YET)
-            case Pause():
+            case Sleep():
                 return None if waited_ms >= step.duration_ms else NOT_YET
             case InBackground():
                 if self.rng.random() < 0.5:

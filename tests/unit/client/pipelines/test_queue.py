@@ -26,11 +26,11 @@ def carry_out(queued: list[Queued[Any]], answers: dict[Any, Any]) -> None:
     pending = PendingBatch(Batch(router(), 10**9))
     pending.add(queued)
     by_payload = {item.payload: item for item in pending.batch.pending}
-    for share in pending.batch.shares(0):
+    for share in pending.batch.node_batches(0):
         reply = [
             answers[by_payload[payload].payload.split(b"\r\n")[4].decode()] for payload in share.payloads
         ]
-        pending.batch.settle(share, reply, None, now_ms=0)
+        pending.batch.handle_replies(share, reply, None, now_ms=0)
     pending.finish()
 
 
@@ -59,14 +59,14 @@ def test_results_come_in_the_order_of_the_commands_whatever_their_nodes() -> Non
     a, b = key_of(A), key_of(B)
     queued: list[Queued[Any]] = [
         Queued(incr(b)),
-        Queued(SplitRequest("MGET", [(b,), (a,)], Access.READ, replies.in_order)),
+        Queued(SplitRequest("MGET", [(b,), (a,)], Access.READ, replies.merge_in_order)),
         Queued(incr(a)),
     ]
     pending = PendingBatch(Batch(router(), 10**9))
     pending.add(queued)
-    for share in pending.batch.shares(0):
+    for share in pending.batch.node_batches(0):
         got: list[Any] = {A: [[b"va"], 7], B: [8, [b"vb"]]}[share.address]
-        pending.batch.settle(share, got, None, now_ms=0)
+        pending.batch.handle_replies(share, got, None, now_ms=0)
     pending.finish()
     assert results_of(queued, raise_on_error=True) == [8, [b"vb", b"va"], 7]
 
@@ -105,7 +105,7 @@ def test_a_command_that_cannot_be_encoded_does_not_hinder_the_others() -> None:
     [
         (Request(("SET", "k", "\ud800"), "k", Access.WRITE), 2),
         (Request(("GET", "\ud800"), "\ud800", Access.READ), 1),
-        (SplitRequest("MGET", [("b",), ("\ud800",)], Access.READ, replies.in_order), 2),
+        (SplitRequest("MGET", [("b",), ("\ud800",)], Access.READ, replies.merge_in_order), 2),
     ],
 )
 def test_nor_does_text_without_a_form_in_utf_8(operation, position):
@@ -118,7 +118,7 @@ def test_nor_does_text_without_a_form_in_utf_8(operation, position):
 
 
 def test_a_handle_shows_its_command_and_its_result():
-    many = Queued(SplitRequest("MGET", [("b",)], Access.READ, replies.in_order))
+    many = Queued(SplitRequest("MGET", [("b",)], Access.READ, replies.merge_in_order))
     one = Queued(incr("a"))
     carry_out([one], {"a": 1})
     assert (repr(many), repr(one)) == ("<queued MGET>", "<INCR: 1>")

@@ -97,13 +97,13 @@ def test_an_unknown_command_is_asked_for_and_remembered() -> None:
     table = CommandTable()
     assert table.find(("FT.GET", "k")) is None
     entry = [b"ft.get", 2, [b"readonly", b"fast"], 1, 1, 1]
-    assert table.learn("FT.GET", [entry]) == CommandSpec(access=Access.READ, key_at=1)
-    assert table.find(("ft.get", "k")) == CommandSpec(access=Access.READ, key_at=1)
+    assert table.learn("FT.GET", [entry]) == CommandSpec(access=Access.READ, key_index=1)
+    assert table.find(("ft.get", "k")) == CommandSpec(access=Access.READ, key_index=1)
 
 
 def test_a_command_with_movable_keys_has_to_be_asked_about_each_time() -> None:
     spec = CommandTable().learn("X", [[b"x", -2, [b"write", b"movablekeys"], 0, 0, 0]])
-    assert spec.ask_server
+    assert spec.needs_getkeys
 
 
 def test_a_command_the_server_does_not_know_has_no_key() -> None:
@@ -133,7 +133,11 @@ def test_no_name_stands_in_two_groups() -> None:
     # Sets and dicts would hide a name that was typed twice with different specs.
     from pycluster.client.protocol import command_table as module
 
-    groups = [*module._FIRST.values(), *module._SECOND.values(), *module._COUNTED.values()]
-    groups += [*module._AFTER_OPTIONS, "SET", *module._KEYLESS.values(), module._STATEFUL]
+    groups = [
+        *module._KEY_AT_INDEX_1.values(),
+        *module._KEY_AT_INDEX_2.values(),
+        *module._KEYS_AFTER_NUMKEYS.values(),
+    ]
+    groups += [*module._KEYS_AFTER_OPTIONS, "SET", *module._KEYLESS.values(), module._STATEFUL]
     names = [name for group in groups for name in group.split()]
     assert len(names) == len(set(names)) == len(BUILT_IN)

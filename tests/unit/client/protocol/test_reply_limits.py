@@ -22,7 +22,7 @@ def parse(stream: bytes, chunk_bytes_max: int, rng: random.Random) -> list[Any]:
     while offset < len(stream):
         end = offset + rng.randint(1, chunk_bytes_max)
         parser.feed(stream[offset:end])
-        replies += parser.whole_replies()
+        replies += parser.complete_replies()
         offset = end
     return replies
 

@@ -10,12 +10,18 @@ from pycluster.client.commands.generic import GenericCommands
 from pycluster.client.commands.methods import BlockingCommands, QueuedCommands
 from pycluster.client.commands.strings import StringCommands
 from pycluster.client.errors import UnexpectedReplyError, UsageError
-from pycluster.client.pipelines.queue import merged
+from pycluster.client.pipelines.queue import merge_replies
 from pycluster.client.protocol.command_table import Access, CommandTable
-from pycluster.client.protocol.request import BroadcastRequest, Operation, Request, SplitRequest, Target
+from pycluster.client.protocol.request import (
+    BroadcastRequest,
+    Operation,
+    OperationRunner,
+    Request,
+    SplitRequest,
+)
 
 
-class Recorder(QueuedCommands[bytes], Target):
+class Recorder(QueuedCommands[bytes], OperationRunner):
     """Hands out what the commands build."""
 
     def run(self, operation: Operation[Any]) -> Any:
@@ -111,7 +117,7 @@ def test_keys_with_a_common_tag_stay_together() -> None:
 
 def test_a_server_alone_gets_all_keys_at_once() -> None:
     one = router()
-    one.slots.replace_with_single(A)
+    one.slots.replace_with_standalone(A)
     (part,) = BUILD.delete(key_of(A), key_of(B), key_of(C)).parts(one.slots)
     assert part.request.args == ("DEL", key_of(A), key_of(B), key_of(C))
 
@@ -132,7 +138,7 @@ def test_a_broadcast_reaches_every_primary() -> None:
 def test_one_failed_part_fails_the_command_and_says_how_many_did() -> None:
     operation = BUILD.dbsize()
     error = ValueError("lost")
-    outcome = merged(operation, operation.parts(router().slots), [1, error, 3])
+    outcome = merge_replies(operation, operation.parts(router().slots), [1, error, 3])
     assert outcome is error
     assert error.__notes__ == ["1 of the 3 parts of this command failed, the others did not"]
 

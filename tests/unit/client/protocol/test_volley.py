@@ -18,7 +18,7 @@ from pycluster.client.pipelines.queue import Queued, begin, plain_requests, resu
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request, SplitRequest
 from pycluster.client.protocol.resp import pack
-from pycluster.client.routing.batch import Batch, Share
+from pycluster.client.routing.batch import Batch, NodeBatch
 
 NEVER_MS = 10**9
 Answers = Callable[[], list[Any]]
@@ -27,18 +27,18 @@ Answers = Callable[[], list[Any]]
 def taken(name: str, *items: tuple[Any, ...], access: Access = Access.READ) -> tuple[Batch, Answers]:
     """A batch with a split command, and what gives the replies."""
     batch = Batch(router(), NEVER_MS)
-    operation = SplitRequest(name, items, access, replies.in_order)
-    return batch, batch.take(operation.parts(batch.router.slots))
+    operation = SplitRequest(name, items, access, replies.merge_in_order)
+    return batch, batch.add_operation(operation.parts(batch.router.slots))
 
 
-def share_at(batch: Batch, address: Any, now_ms: int = 0) -> Share:
-    (share,) = (share for share in batch.shares(now_ms) if share.address == address)
+def share_at(batch: Batch, address: Any, now_ms: int = 0) -> NodeBatch:
+    (share,) = (share for share in batch.node_batches(now_ms) if share.address == address)
     return share
 
 
 def test_each_node_gets_its_commands_packed_as_ever() -> None:
     batch, _ = taken("MGET", (key_of(C),), (key_of(A),), (key_of(A),), (key_of(B),), ("{t}ü\udcff",))
-    sent = {share.address: share.payloads for share in batch.shares(0)}
+    sent = {share.address: share.payloads for share in batch.node_batches(0)}
     assert list(sent) == [A, B, C]
     assert sent[A] == [pack(("MGET", key_of(A), key_of(A)))]
     assert sent[B] == [pack(("MGET", key_of(B)))]
@@ -47,7 +47,7 @@ def test_each_node_gets_its_commands_packed_as_ever() -> None:
 
 def test_values_go_with_their_keys() -> None:
     batch, _ = taken("MSET", (key_of(A), 1), (key_of(B), 2.5), access=Access.IDEMPOTENT)
-    sent = {share.address: share.payloads for share in batch.shares(0)}
+    sent = {share.address: share.payloads for share in batch.node_batches(0)}
     assert sent == {A: [pack(("MSET", key_of(A), 1))], B: [pack(("MSET", key_of(B), 2.5))]}
 
 
@@ -59,14 +59,14 @@ def test_a_key_that_cannot_be_encoded_is_named_by_its_position() -> None:
 
 def test_a_moved_command_alone_is_sent_again() -> None:
     batch, answers = taken("MGET", (key_of(A, 0),), (key_of(A, 1),), (key_of(A, 2),))
-    share = batch.shares(0)[0]
+    share = batch.node_batches(0)[0]
     moved = error_from_reply(f"MOVED {batch.router.slots_of([get(key_of(A, 1))])[0]} {C}")
-    batch.settle(share, [[b"0"], moved, [b"2"]], None, now_ms=0)
-    assert batch.is_more()
+    batch.handle_replies(share, [[b"0"], moved, [b"2"]], None, now_ms=0)
+    assert batch.has_pending()
     again = share_at(batch, C)
     assert again.payloads == [pack(("MGET", key_of(A, 1)))]
-    batch.settle(again, [[b"1"]], None, now_ms=0)
-    assert not batch.is_more()
+    batch.handle_replies(again, [[b"1"]], None, now_ms=0)
+    assert not batch.has_pending()
     assert answers() == [[b"0"], [b"1"], [b"2"]]
 
 
@@ -81,10 +81,10 @@ def test_after_a_lost_connection_reads_are_repeated_and_writes_end_with_the_erro
     queued = [Queued[Any](one) for one in (get(keys[0]), get(keys[1]), incr, get(keys[3]))]
     pending = begin(queued, plain_requests(queued), batch)
     lost, refused = ConnectionLostError(A, "reset"), WrongTypeError("WRONGTYPE")
-    batch.settle(batch.shares(0)[0], [b"0", refused], lost, now_ms=0)
+    batch.handle_replies(batch.node_batches(0)[0], [b"0", refused], lost, now_ms=0)
     again = share_at(batch, REPLICA, now_ms=1_000)  # which may have taken over
     assert again.payloads == [pack(("GET", keys[3]))]
-    batch.settle(again, [b"3"], None, now_ms=1_000)
+    batch.handle_replies(again, [b"3"], None, now_ms=1_000)
     pending.finish()
     assert results_of(queued, raise_on_error=False) == [b"0", refused, lost, b"3"]
 
@@ -92,6 +92,6 @@ def test_after_a_lost_connection_reads_are_repeated_and_writes_end_with_the_erro
 def test_a_slot_without_a_node_is_waited_for() -> None:
     batch, answers = taken("MGET", (key_of(A),), (key_of(B),))
     batch.router.slots.replace([])
-    while batch.is_more():
-        assert batch.shares(batch.wait_ms(0)) == []
+    while batch.has_pending():
+        assert batch.node_batches(batch.wait_ms(0)) == []
     assert [type(reply) for reply in answers()] == [SlotNotCoveredError] * 2

@@ -16,14 +16,14 @@ from pycluster.client.errors import (
     WrongTypeError,
 )
 from pycluster.client.options import ClientOptions
-from pycluster.client.patterns.steps.outages import met
+from pycluster.client.patterns.steps.outages import record_failure
 from pycluster.client.routing.circuit_breaker import (
-    REST_MS_MAX,
-    REST_MS_MIN,
+    COOLDOWN_MS_MAX,
+    COOLDOWN_MS_MIN,
     CircuitBreaker,
-    Look,
-    begin_without,
+    Probe,
     is_outage,
+    tolerate_startup_outage,
 )
 from pycluster.client.routing.router import Router
 from pycluster.client.routing.slot_cache import Shard, SlotRange
@@ -44,46 +44,48 @@ class Played:
 
 def test_waiting_for_a_connection_of_our_own_says_nothing_about_the_cluster() -> None:
     breaker = Played().breaker
-    met(breaker, LOW, DeadlineExceededError(FREE_CONNECTION, ONE, maybe_executed=False))
+    record_failure(breaker, LOW, DeadlineExceededError(FREE_CONNECTION, ONE, maybe_executed=False))
     assert not breaker.is_open
-    met(breaker, LOW, DeadlineExceededError("the reply", ONE, maybe_executed=True))
+    record_failure(breaker, LOW, DeadlineExceededError("the reply", ONE, maybe_executed=True))
     assert breaker.is_open
 
 
 def test_after_a_failure_one_caller_looks_at_a_time() -> None:
     played = Played()
     breaker = played.breaker
-    assert breaker.ask(LOW) is True
+    assert breaker.check(LOW) is True
     assert (breaker.trip(LOW), breaker.trip(LOW), breaker.is_open) == (True, False, True)
-    assert (breaker.ask(LOW), breaker.ask(HIGH)) == (False, True)  # another node
-    played.now_ms += REST_MS_MIN
-    look = breaker.ask(LOW)
-    assert isinstance(look, Look)
-    assert breaker.ask(LOW) is False
-    breaker.looked(look, found=True)
-    assert (breaker.ask(LOW), breaker.is_open) == (True, False)
+    assert (breaker.check(LOW), breaker.check(HIGH)) == (False, True)  # another node
+    played.now_ms += COOLDOWN_MS_MIN
+    look = breaker.check(LOW)
+    assert isinstance(look, Probe)
+    assert breaker.check(LOW) is False
+    breaker.record_probe(look, succeeded=True)
+    assert (breaker.check(LOW), breaker.is_open) == (True, False)
 
 
-@pytest.mark.parametrize(("took_ms", "rest_ms"), [(1, REST_MS_MIN), (300, 3_000), (5_000, REST_MS_MAX)])
+@pytest.mark.parametrize(
+    ("took_ms", "rest_ms"), [(1, COOLDOWN_MS_MIN), (300, 3_000), (5_000, COOLDOWN_MS_MAX)]
+)
 def test_the_longer_a_look_takes_the_later_is_the_next(took_ms: int, rest_ms: int) -> None:
     played = Played()
     played.breaker.trip(LOW)
-    played.now_ms += REST_MS_MIN
-    look = played.breaker.ask(LOW)
-    assert isinstance(look, Look)
+    played.now_ms += COOLDOWN_MS_MIN
+    look = played.breaker.check(LOW)
+    assert isinstance(look, Probe)
     played.now_ms += took_ms
-    played.breaker.looked(look, found=False)
+    played.breaker.record_probe(look, succeeded=False)
     played.now_ms += rest_ms - 1
-    assert played.breaker.ask(LOW) is False
+    assert played.breaker.check(LOW) is False
     played.now_ms += 1
-    assert isinstance(played.breaker.ask(LOW), Look)
+    assert isinstance(played.breaker.check(LOW), Probe)
 
 
 def test_if_nobody_knows_the_table_all_keys_are_away() -> None:
     played = Played()
     played.router.refresh.finish(succeeded=False, now_ms=0)
     played.breaker.trip(LOW)
-    assert played.breaker.ask(HIGH) is False
+    assert played.breaker.check(HIGH) is False
 
 
 def test_with_a_second_node_away_all_are_until_somebody_looks() -> None:
@@ -91,22 +93,22 @@ def test_with_a_second_node_away_all_are_until_somebody_looks() -> None:
     breaker = played.breaker
     breaker.trip(LOW)
     breaker.trip(HIGH)
-    assert (breaker.ask(LOW), breaker.ask(HIGH)) == (False, False)
-    played.now_ms += REST_MS_MIN
-    look = breaker.ask(HIGH)
-    assert look == Look(None, played.now_ms)
-    assert isinstance(look, Look)
-    breaker.looked(look, found=True)
-    assert breaker.ask(HIGH) is True
+    assert (breaker.check(LOW), breaker.check(HIGH)) == (False, False)
+    played.now_ms += COOLDOWN_MS_MIN
+    look = breaker.check(HIGH)
+    assert look == Probe(None, played.now_ms)
+    assert isinstance(look, Probe)
+    breaker.record_probe(look, succeeded=True)
+    assert breaker.check(HIGH) is True
     breaker.trip(HIGH)  # both are away, and others are known to be there
-    assert breaker.ask(HIGH) is False
-    assert isinstance(breaker.ask(LOW), Look)
+    assert breaker.check(HIGH) is False
+    assert isinstance(breaker.check(LOW), Probe)
 
 
 def test_only_what_passes_by_itself_is_an_outage() -> None:
     refused = ConnectionFailedError(ONE, "refused")
     assert all(map(is_outage, (refused, LoadingError("LOADING"), NoNodeReachableError([]))))
     assert not any(map(is_outage, (WrongTypeError("WRONGTYPE"), UsageError(), ValueError())))
-    begin_without(NoNodeReachableError([(ONE, refused)]))
+    tolerate_startup_outage(NoNodeReachableError([(ONE, refused)]))
     with pytest.raises(NoNodeReachableError):
-        begin_without(NoNodeReachableError([(ONE, refused), (TWO, TlsError(TWO, "another name"))]))
+        tolerate_startup_outage(NoNodeReachableError([(ONE, refused), (TWO, TlsError(TWO, "another name"))]))

@@ -21,13 +21,13 @@ from pycluster.client.errors import (
 from pycluster.client.routing.redirects import (
     BACKOFF_BASE_MS,
     BACKOFF_MAX_MS,
-    HOPS_AT_ONCE,
     HOPS_MAX,
+    HOPS_WITHOUT_BACKOFF,
     RULES,
-    Attempt,
-    Event,
+    FailureKind,
     GiveUp,
     Retry,
+    RetryState,
     backoff_ms,
     classify,
 )
@@ -35,12 +35,12 @@ from pycluster.client.routing.redirects import (
 A, B = Address("a", 1), Address("b", 2)
 
 
-def attempt(*, repeatable: bool = True, deadline_ms: int = 10**9, retries_max: int = 16) -> Attempt:
-    return Attempt(repeatable, deadline_ms, retries_max)
+def attempt(*, repeatable: bool = True, deadline_ms: int = 10**9, retries_max: int = 16) -> RetryState:
+    return RetryState(repeatable, deadline_ms, retries_max)
 
 
-def after(one: Attempt, error: Exception, *, now_ms: int = 0) -> Retry | GiveUp:
-    return one.next(error, asked=A, now_ms=now_ms, rng=random.Random(1))
+def after(one: RetryState, error: Exception, *, now_ms: int = 0) -> Retry | GiveUp:
+    return one.decide(error, source=A, now_ms=now_ms, rng=random.Random(1))
 
 
 def test_an_error_after_a_lost_reply_leaves_open_whether_it_was_executed() -> None:
@@ -55,7 +55,7 @@ def test_an_error_after_a_lost_reply_leaves_open_whether_it_was_executed() -> No
 
 
 def test_every_event_has_a_rule() -> None:
-    assert set(RULES) == set(Event)
+    assert set(RULES) == set(FailureKind)
 
 
 def test_moved_is_followed_at_once_and_makes_the_table_stale() -> None:
@@ -87,7 +87,7 @@ def test_a_passing_failure_waits_and_asks_the_table_again(error: Exception, refr
 
 @pytest.mark.parametrize("error", [WrongTypeError("WRONGTYPE"), ResponseError("ERR"), ValueError("bug")])
 def test_what_no_repeat_can_cure_is_handed_on(error: Exception) -> None:
-    assert classify(error) is Event.FINAL
+    assert classify(error) is FailureKind.FINAL
     assert after(attempt(), error) == GiveUp(error, refresh=False)
 
 
@@ -124,8 +124,8 @@ def test_the_first_redirects_are_followed_at_once_and_later_ones_after_a_pause()
         decision = after(one, error_from_reply("MOVED 5 b:2"))
         assert isinstance(decision, Retry)
         delays.append(decision.delay_ms)
-    assert delays[:HOPS_AT_ONCE] == [0] * HOPS_AT_ONCE
-    assert all(delay > 0 for delay in delays[HOPS_AT_ONCE:])
+    assert delays[:HOPS_WITHOUT_BACKOFF] == [0] * HOPS_WITHOUT_BACKOFF
+    assert all(delay > 0 for delay in delays[HOPS_WITHOUT_BACKOFF:])
 
 
 @pytest.mark.parametrize(("code", "refresh"), [("MOVED", True), ("ASK", False)])

@@ -57,7 +57,7 @@ def test_a_command_that_changes_its_connection_is_refused() -> None:
 def test_an_unknown_command_is_learned_from_a_server_once() -> None:
     one, args = router(), ("FT.ADD", "k", 1)
     assert one.request_for(args) is None
-    steps = one.asking_for(args)
+    steps = one.discover_request(args)
     assert next(steps).args == ("COMMAND", "INFO", "FT.ADD")
     with pytest.raises(StopIteration) as end:
         steps.send([[b"ft.add", -2, [b"write"], 1, 1, 1]])
@@ -68,7 +68,7 @@ def test_an_unknown_command_is_learned_from_a_server_once() -> None:
 
 
 def test_movable_keys_are_asked_for_with_the_arguments() -> None:
-    steps = router().asking_for(("X", "a", "k"))
+    steps = router().discover_request(("X", "a", "k"))
     next(steps)
     question = steps.send([[b"x", -2, [b"movablekeys"], 0, 0, 0]])
     assert question.args == ("COMMAND", "GETKEYS", "X", "a", "k")
@@ -78,7 +78,7 @@ def test_movable_keys_are_asked_for_with_the_arguments() -> None:
 
 
 def test_a_command_in_which_the_server_finds_no_key_goes_to_any_node() -> None:
-    steps = router().asking_for(("X",))
+    steps = router().discover_request(("X",))
     next(steps)
     steps.send([[b"x", -1, [b"movablekeys"], 0, 0, 0]])
     with pytest.raises(StopIteration) as end:
@@ -88,7 +88,7 @@ def test_a_command_in_which_the_server_finds_no_key_goes_to_any_node() -> None:
 
 def test_the_table_is_taken_from_the_first_node_that_answers() -> None:
     one = router()
-    steps = one.refreshing()
+    steps = one.refresh_steps()
     first = next(steps)
     second = steps.send(ConnectionFailedError(first, "refused"))
     assert second != first
@@ -103,7 +103,7 @@ HALF = [[0, 8_191, [b"10.0.0.1", 1, b"id"]]]
 @pytest.mark.parametrize("doubtful", [[], HALF])
 def test_a_table_that_lacks_slots_is_compared_with_those_of_others(doubtful: Any) -> None:
     one = router()
-    steps = one.refreshing()
+    steps = one.refresh_steps()
     first = next(steps)
     assert steps.send(doubtful) != first
     with pytest.raises(StopIteration):
@@ -113,7 +113,7 @@ def test_a_table_that_lacks_slots_is_compared_with_those_of_others(doubtful: Any
 
 def test_nodes_named_in_a_doubtful_table_are_asked_too() -> None:
     one = Router((C,), ClientOptions(), random.Random(1))
-    steps = one.refreshing()
+    steps = one.refresh_steps()
     assert next(steps) == C
     assert steps.send(HALF) == A
     with pytest.raises(StopIteration):
@@ -123,7 +123,7 @@ def test_nodes_named_in_a_doubtful_table_are_asked_too() -> None:
 
 def test_when_nobody_knows_all_slots_the_fullest_table_counts_after_a_few_questions() -> None:
     one = router()
-    steps = one.refreshing()
+    steps = one.refresh_steps()
     next(steps)
     answers = [[], HALF, ConnectionFailedError(A, "refused")]
     for answer in answers:
@@ -135,7 +135,7 @@ def test_when_nobody_knows_all_slots_the_fullest_table_counts_after_a_few_questi
 
 def test_empty_tables_do_not_replace_what_is_known() -> None:
     one = router()
-    steps = one.refreshing()
+    steps = one.refresh_steps()
     next(steps)
     for _ in range(3):
         steps.send([])
@@ -146,14 +146,14 @@ def test_empty_tables_do_not_replace_what_is_known() -> None:
 
 def test_a_table_that_makes_no_sense_is_one_more_failure() -> None:
     one = router()
-    steps = one.refreshing()
+    steps = one.refresh_steps()
     next(steps)
     steps.send([5])
     assert one.slots.primaries() == (A, B, C)
 
 
 def test_all_failures_are_named_when_nobody_is_left() -> None:
-    steps = router().refreshing()
+    steps = router().refresh_steps()
     asked = [next(steps)]
     asked += [steps.send(error_from_reply("ERR busy")) for _ in range(3)]
     with pytest.raises(NoNodeReachableError) as caught:
@@ -167,7 +167,7 @@ def test_all_failures_are_named_when_nobody_is_left() -> None:
 )
 def test_a_server_without_cluster_mode_gets_all_slots(refusal: str) -> None:
     one = router()
-    steps = one.refreshing()
+    steps = one.refresh_steps()
     asked = next(steps)
     with pytest.raises(StopIteration):
         steps.send(error_from_reply(refusal))
@@ -176,7 +176,7 @@ def test_a_server_without_cluster_mode_gets_all_slots(refusal: str) -> None:
 
 
 def test_a_malformed_answer_about_a_command_is_an_error() -> None:
-    steps = router().asking_for(("X",))
+    steps = router().discover_request(("X",))
     next(steps)
     with pytest.raises(UnexpectedReplyError):
         steps.send(b"OK")

@@ -25,7 +25,7 @@ REPLY = [
 
 def loaded(reply: Any = REPLY) -> SlotCache:
     cache = SlotCache()
-    cache.replace(parse_cluster_slots(reply, asked=A))
+    cache.replace(parse_cluster_slots(reply, source=A))
     return cache
 
 
@@ -44,7 +44,7 @@ def test_a_node_that_does_not_know_its_host_is_where_we_asked(host: bytes | None
 def test_slots_of_a_node_with_an_unknown_host_stay_where_they_were() -> None:
     cache = loaded()
     unknown = [[0, 16_383, [b"?", 7, b"id"], [b"10.0.0.1", 3, b"id"]]]
-    cache.replace(parse_cluster_slots(unknown, asked=D))
+    cache.replace(parse_cluster_slots(unknown, source=D))
     assert (cache.primary(5), cache.primary(9_000), cache.primaries()) == (A, B, (A, B))
     assert loaded(unknown).primary(5) is None
 
@@ -68,13 +68,13 @@ def test_a_replica_with_an_unknown_host_is_left_out() -> None:
 )
 def test_a_malformed_table_is_refused(reply: Any) -> None:
     with pytest.raises(ValueError, match="CLUSTER SLOTS"):
-        parse_cluster_slots(reply, asked=A)
+        parse_cluster_slots(reply, source=A)
 
 
 def test_a_slot_that_nobody_serves_has_no_node() -> None:
     cache = loaded([[0, 5, [b"h", 1]]])
     assert cache.primary(6) is None
-    assert cache.reader(6, ReadFrom.ANY, random.Random(1)) is None
+    assert cache.read_node(6, ReadFrom.ANY, random.Random(1)) is None
 
 
 def test_moved_changes_one_slot_and_learns_a_new_node() -> None:
@@ -88,7 +88,7 @@ def test_moved_changes_one_slot_and_learns_a_new_node() -> None:
 def test_a_new_table_replaces_what_moved_said() -> None:
     cache = loaded()
     cache.move(100, D)
-    cache.replace(parse_cluster_slots(REPLY, asked=A))
+    cache.replace(parse_cluster_slots(REPLY, source=A))
     assert cache.primary(100) == A
     assert cache.primaries() == (A, B)
 
@@ -96,17 +96,17 @@ def test_a_new_table_replaces_what_moved_said() -> None:
 def test_a_server_alone_has_all_slots() -> None:
     cache = SlotCache()
     assert (cache.loaded, cache.sharded) == (False, True)
-    cache.replace_with_single(D)
+    cache.replace_with_standalone(D)
     assert (cache.loaded, cache.sharded) == (True, False)
     assert {cache.primary(slot) for slot in range(16_384)} == {D}
 
 
 def test_reads_go_where_the_setting_says() -> None:
     cache, rng = loaded(), random.Random(1)
-    assert {cache.reader(0, ReadFrom.PRIMARY, rng) for _ in range(20)} == {A}
-    assert {cache.reader(0, ReadFrom.REPLICA, rng) for _ in range(20)} == {C}
-    assert {cache.reader(0, ReadFrom.ANY, rng) for _ in range(50)} == {A, C}
-    assert cache.reader(9_000, ReadFrom.REPLICA, rng) == B  # no replica there
+    assert {cache.read_node(0, ReadFrom.PRIMARY, rng) for _ in range(20)} == {A}
+    assert {cache.read_node(0, ReadFrom.REPLICA, rng) for _ in range(20)} == {C}
+    assert {cache.read_node(0, ReadFrom.ANY, rng) for _ in range(50)} == {A, C}
+    assert cache.read_node(9_000, ReadFrom.REPLICA, rng) == B  # no replica there
 
 
 def test_no_refresh_is_due_before_one_is_asked_for() -> None:
@@ -160,7 +160,7 @@ def test_a_replica_may_succeed_the_primary_that_is_gone_and_nobody_else():
     primary, replica = Address("h", 1), Address("h", 2)
     cache.replace([SlotRange(0, 16_383, Shard(primary, (replica,)))])
     rng = random.Random(1)
-    assert cache.successor(5, primary, rng) == replica
-    assert cache.successor(5, replica, rng) is None
+    assert cache.failover_candidate(5, primary, rng) == replica
+    assert cache.failover_candidate(5, replica, rng) is None
     cache.replace([SlotRange(0, 16_383, Shard(primary))])
-    assert cache.successor(5, primary, rng) is None
+    assert cache.failover_candidate(5, primary, rng) is None

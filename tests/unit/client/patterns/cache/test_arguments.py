@@ -13,7 +13,7 @@ from pycluster.client import Cluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import Cache
 from pycluster.client.patterns.cache.arguments import CallKeys
-from pycluster.client.patterns.steps.keys import beside
+from pycluster.client.patterns.steps.keys import same_slot_key
 from pycluster.client.slots import key_slot
 
 
@@ -168,7 +168,7 @@ def test_a_method_has_to_say_what_it_depends_on() -> None:
 
 @pytest.mark.parametrize("name", ["plain", "{tag}x", "{}x", "a}b", "{a", "x{t}y{u}", "", "{}{a}", "ü"])
 def test_a_key_beside_another_lies_in_its_slot(name: str) -> None:
-    other = beside(name, ":suffix")
+    other = same_slot_key(name, ":suffix")
     assert other != name
     assert key_slot(other.encode()) == key_slot(name.encode())
 

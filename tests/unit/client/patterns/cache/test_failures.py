@@ -16,12 +16,12 @@ from starlette.exceptions import HTTPException
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache.failures import (
     BYTES_MAX,
-    NOTHING,
-    UNTOLD,
-    describe,
-    kept,
-    raised_elsewhere,
-    remembered,
+    NO_RESULT,
+    UNSHAREABLE_ERROR,
+    decode_absent_error,
+    decode_failure,
+    encode_absent_error,
+    encode_failure,
 )
 from pycluster.client.patterns.errors import LoadFailedError, SerializationError, UnreadableValueError
 
@@ -76,8 +76,10 @@ def same(one: Any, other: Any) -> bool:
 @pytest.mark.parametrize("error", EXCEPTIONS, ids=repr)
 def test_an_exception_comes_back_as_it_was(error: Exception) -> None:
     for known in ((type(error),), (Exception,)):
-        assert same(remembered(json.loads(json.dumps(kept(error, known))), known), error)
-    again = raised_elsewhere(describe(error))
+        assert same(
+            decode_absent_error(json.loads(json.dumps(encode_absent_error(error, known))), known), error
+        )
+    again = decode_failure(encode_failure(error))
     assert again is not None
     assert again.__notes__ == ["raised by the loader of another process"]
     del again.__notes__
@@ -86,37 +88,42 @@ def test_an_exception_comes_back_as_it_was(error: Exception) -> None:
 
 def test_what_would_come_back_changed_is_left_to_each_callers_own_loader() -> None:
     unknown = json.dumps(["nowhere", "LostError", "it is gone", ["it is gone"], {}]).encode()
-    assert isinstance(raised_elsewhere(unknown), LoadFailedError)
+    assert isinstance(decode_failure(unknown), LoadFailedError)
     looped = ValueError()
     looped.itself = looped  # type: ignore[attr-defined]
     for error in (ValueError(object()), looped, ExceptionGroup("two", [ValueError()])):
-        assert describe(error) == UNTOLD
-        assert kept(error, (Exception,)) is None
-    assert describe(ValueError("x" * BYTES_MAX)) == UNTOLD
-    assert isinstance(raised_elsewhere(UNTOLD), LoadFailedError)
+        assert encode_failure(error) == UNSHAREABLE_ERROR
+        assert encode_absent_error(error, (Exception,)) is None
+    assert encode_failure(ValueError("x" * BYTES_MAX)) == UNSHAREABLE_ERROR
+    assert isinstance(decode_failure(UNSHAREABLE_ERROR), LoadFailedError)
 
 
 def test_earlier_versions_read_plain_exceptions_and_theirs_are_read() -> None:
-    assert kept(KeyError("ada"), (KeyError,)) == ["KeyError", ["ada"]]
-    assert json.loads(describe(KeyError("ada"))) == ["builtins", "KeyError", "'ada'", ["ada"], {}]
+    assert encode_absent_error(KeyError("ada"), (KeyError,)) == ["KeyError", ["ada"]]
+    assert json.loads(encode_failure(KeyError("ada"))) == ["builtins", "KeyError", "'ada'", ["ada"], {}]
     with pytest.raises(UnreadableValueError):  # its attributes are not there
-        remembered(["HTTPException", []], (HTTPException,))
+        decode_absent_error(["HTTPException", []], (HTTPException,))
     with pytest.raises(UnreadableValueError):
-        remembered(["KeyError", ["ada"]], (ValueError,))
+        decode_absent_error(["KeyError", ["ada"]], (ValueError,))
 
 
 def test_a_message_can_neither_import_nor_make_anything_but_exceptions() -> None:
     for module, name in (("this", "Error"), ("subprocess", "Popen"), ("builtins", "KeyboardInterrupt")):
         said = json.dumps([module, name, "", ["true"], {}]).encode()
-        assert isinstance(raised_elsewhere(said), LoadFailedError)
+        assert isinstance(decode_failure(said), LoadFailedError)
 
 
 def test_cancellations_and_troubles_of_the_cache_say_nothing() -> None:
-    assert describe(KeyboardInterrupt()) == describe(UsageError("no")) == describe(None) == NOTHING
-    assert raised_elsewhere(NOTHING) is None
+    assert (
+        encode_failure(KeyboardInterrupt())
+        == encode_failure(UsageError("no"))
+        == encode_failure(None)
+        == NO_RESULT
+    )
+    assert decode_failure(NO_RESULT) is None
 
 
 def test_a_value_that_cannot_be_stored_releases_all_who_wait() -> None:
-    said = describe(SerializationError(object(), "it is no JSON"))
-    assert said == UNTOLD
-    assert isinstance(raised_elsewhere(said), LoadFailedError)
+    said = encode_failure(SerializationError(object(), "it is no JSON"))
+    assert said == UNSHAREABLE_ERROR
+    assert isinstance(decode_failure(said), LoadFailedError)

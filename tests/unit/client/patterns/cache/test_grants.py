@@ -8,7 +8,7 @@ from unit.client.patterns.played_cluster import Task, World
 from pycluster.client.errors import DeadlineExceededError, NoPermissionError
 from pycluster.client.patterns.cache import shared_reads
 from pycluster.client.patterns.cache.grants import UNCONFIRMED_MS
-from pycluster.client.patterns.cache.load_locks import CONFIRM_MS, DEAD_MS
+from pycluster.client.patterns.cache.load_locks import FIRST_RENEWAL_MS, HOLDER_TIMEOUT_MS
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.steps.steps import Load
 
@@ -120,7 +120,7 @@ def test_a_grant_goes_to_the_caller_whose_flight_its_reader_joins(seed: int, man
 def test_a_grant_is_used_by_one_of_those_who_share_the_read(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(shared_reads, "ALONE_MAX", 0)
+    monkeypatch.setattr(shared_reads, "UNSHARED_READS_MAX", 0)
     world = World(random.Random(seed), processes=1)
     for _ in range(5):
         world.call()
@@ -156,7 +156,7 @@ def test_a_grant_whose_reader_waits_for_an_older_load_holds_others_up_for_less_t
 def test_a_grant_that_comes_late_is_made_sure_of_before_the_load() -> None:
     world = World(random.Random(0))
     task = _granted(world)
-    world.now_ms += CONFIRM_MS + 1
+    world.now_ms += FIRST_RENEWAL_MS + 1
     assert _until_loading(world, task) == ["SET"]
 
 
@@ -173,7 +173,7 @@ def test_a_grant_that_another_process_has_taken_over_is_not_used(seed: int) -> N
 @seeds
 def test_a_slow_load_keeps_its_grant(seed: int) -> None:
     world = World(random.Random(seed))
-    world.loads_end_ms = world.now_ms + 2 * DEAD_MS
+    world.loads_end_ms = world.now_ms + 2 * HOLDER_TIMEOUT_MS
     for process in range(3):
         world.call(process)
     _play(world)

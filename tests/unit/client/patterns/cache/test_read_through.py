@@ -7,7 +7,7 @@ from unit.client.patterns.played_cluster import KEYS, SERVERS, Event, World
 
 from pycluster.client.patterns.cache import shared_reads
 from pycluster.client.patterns.cache.policy import Policy
-from pycluster.client.patterns.steps.steps import Pause, Steps, WaitFor
+from pycluster.client.patterns.steps.steps import Sleep, Steps, WaitFor
 
 
 def seeds(count: int) -> pytest.MarkDecorator:
@@ -34,12 +34,12 @@ def test_a_thousand_callers_of_a_process_ask_for_a_few() -> None:
     def look() -> Steps[int]:
         nonlocal asked
         asked += 1
-        yield Pause(0)
+        yield Sleep(0)
         return asked
 
-    calls = [looking.look("a", look) for _ in range(1_000)]
+    calls = [looking.read("a", look) for _ in range(1_000)]
     steps = [next(call) for call in calls]
-    assert asked == shared_reads.ALONE_MAX + 1
+    assert asked == shared_reads.UNSHARED_READS_MAX + 1
     assert sum(isinstance(step, WaitFor) for step in steps) == 1_000 - asked
 
 
@@ -49,7 +49,9 @@ def test_who_asks_after_a_change_gets_the_change(
     seed: int, server: str, tagged: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     rng = random.Random(seed)
-    monkeypatch.setattr(shared_reads, "ALONE_MAX", rng.choice((0, 1, 16)))  # the others share their looks
+    monkeypatch.setattr(
+        shared_reads, "UNSHARED_READS_MAX", rng.choice((0, 1, 16))
+    )  # the others share their looks
     policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 1, 50)), load_timeout=1_000)
     world = World(rng, server=server, policy=policy, tagged=tagged, cancelling=rng.choice((0, 0.02)))
     for _ in range(400):

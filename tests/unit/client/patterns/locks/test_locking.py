@@ -8,17 +8,17 @@ import pytest
 from pycluster.client.address import Address
 from pycluster.client.errors import ClusterError, ConnectionFailedError
 from pycluster.client.options import ClientOptions
-from pycluster.client.patterns.locks.locking import FOREVER_MS, Held, Locking
-from pycluster.client.patterns.steps.outages import InOutage, Outage
-from pycluster.client.routing.circuit_breaker import LOOKING, USING, CircuitBreaker
+from pycluster.client.patterns.locks.locking import FOREVER_MS, Held, LockSteps
+from pycluster.client.patterns.steps.outages import InOutage, OutagePolicy
+from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, PROBE_BUDGET, CircuitBreaker
 from pycluster.client.routing.router import Router
 
 REFUSED = ConnectionFailedError(Address("a", 1), "refused")
 
 
-def locking(outage: InOutage) -> Locking:
+def locking(outage: InOutage) -> LockSteps:
     breaker = CircuitBreaker(Router((), ClientOptions(), random.Random(1)))
-    return Locking("a", 10, 0, 1, Outage(breaker, outage))
+    return LockSteps("a", 10, 0, 1, OutagePolicy(breaker, outage))
 
 
 def held() -> Held:
@@ -35,20 +35,20 @@ def refuse(steps: Any) -> Any:
 
 def test_a_lock_is_left_soon_when_the_cluster_has_died() -> None:
     lock = locking("allow")
-    assert refuse(lock.release(held())).hurry is USING
+    assert refuse(lock.release(held())).budget is NORMAL_BUDGET
     with pytest.raises(StopIteration):  # the others do not even ask
         next(lock.release(held()))
 
 
 def test_a_renewal_is_given_up_soon_too_and_tells_the_others() -> None:
     lock = locking("refuse")
-    assert refuse(lock.renew(held())).hurry is USING
-    assert refuse(lock.renew(held())).hurry is LOOKING
+    assert refuse(lock.renew(held())).budget is NORMAL_BUDGET
+    assert refuse(lock.renew(held())).budget is PROBE_BUDGET
     with pytest.raises(StopIteration):
         next(lock.release(held()))
 
 
 def test_who_wants_the_error_waits_for_a_replica() -> None:
     lock = locking("raise")
-    assert refuse(lock.release(held())).hurry is None
-    assert refuse(lock.release(held())).hurry is None
+    assert refuse(lock.release(held())).budget is None
+    assert refuse(lock.release(held())).budget is None

@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 
-from pycluster.client.patterns.near.hot_keys import COUNTED_MAX, TOLD_MAX, TOLD_MS, HotKeys
+from pycluster.client.patterns.near.hot_keys import COUNTED_MAX, REPORT_TTL_MS, REPORTS_MAX, HotKeys
 from pycluster.client.patterns.near.store import MISSING, NearStore
 
 
 def store_with(size: int, *keys: str) -> NearStore:
     store = NearStore(size)
-    store.good_until_ns = 1_000
+    store.valid_until_ns = 1_000
     for key in keys:
         put(store, [key], key)
     return store
@@ -22,14 +22,14 @@ def get(store: NearStore, key: str, now_ns: int) -> Any:
 
 
 def put(store: NearStore, keys: list[str], value: Any) -> None:
-    store.put(store.expect(keys), lambda: value, 500)
+    store.put(store.reserve(keys), lambda: value, 500)
 
 
 def test_a_copy_ends_with_its_time_or_when_no_server_was_heard_from() -> None:
     store = store_with(9, "a")
     assert get(store, "a", 499) == "a"
     assert get(store, "a", 500) is MISSING
-    store.good_until_ns = 100
+    store.valid_until_ns = 100
     assert get(store, "a", 100) is MISSING
 
 
@@ -45,7 +45,7 @@ def test_a_change_of_any_key_ends_what_depends_on_it() -> None:
 @pytest.mark.parametrize("change", ["drop", "clear"])
 def test_what_changes_while_it_is_read_is_not_kept(change: str) -> None:
     store = store_with(9)
-    copy = store.expect(["a", "tag:x"])
+    copy = store.reserve(["a", "tag:x"])
     store.drop(["tag:x"]) if change == "drop" else store.clear()
     store.put(copy, lambda: "old", 500)
     assert get(store, "a", 0) is MISSING
@@ -53,7 +53,7 @@ def test_what_changes_while_it_is_read_is_not_kept(change: str) -> None:
 
 def test_callers_do_not_share_what_they_could_change() -> None:
     store = store_with(9)
-    store.put(store.expect(["list"]), lambda: [1], 500)
+    store.put(store.reserve(["list"]), lambda: [1], 500)
     get(store, "list", 0).append(2)
     assert get(store, "list", 0) == [1]
 
@@ -75,14 +75,14 @@ def test_nothing_is_left_of_copies_that_are_gone() -> None:
             case 0:
                 store.drop(keys[:1])
             case 1:
-                store.abandon(store.expect(keys))
+                store.abandon(store.reserve(keys))
             case 2:
                 store.drop(keys[1:]) if rng.random() < 0.1 else get(store, keys[0], 0)
             case _:
                 put(store, keys, 1)
         assert len(store) <= 20
     indexed = set().union(*store._by_key.values())
-    assert indexed == set(store._copies.values())
+    assert indexed == set(store._entries.values())
     store.drop([f"t{number}" for number in range(5)])
     assert (len(store), store._by_key) == (0, {})
 
@@ -111,17 +111,17 @@ def said(key: str, reads: int, writes: int = 0) -> dict[bytes, object]:
 def test_a_key_is_hot_because_its_server_says_so_for_a_minute() -> None:
     hot = HotKeys(1_000)
     assert not hot.count("a", 0)
-    hot.learn([said("a", 1_001), said("b", 1_000)], 5)
+    hot.record_reports([said("a", 1_001), said("b", 1_000)], 5)
     assert hot.count("a", 10)
     assert not hot.count("b", 10)
-    assert hot.told_len(10) == 1
-    assert not hot.count("a", 5 + TOLD_MS)
-    assert hot.told_len(5 + TOLD_MS) == 0
+    assert hot.reported_count(10) == 1
+    assert not hot.count("a", 5 + REPORT_TTL_MS)
+    assert hot.reported_count(5 + REPORT_TTL_MS) == 0
 
 
 def test_a_key_that_is_written_often_gets_a_copy_only_where_it_is_read_more() -> None:
     hot = HotKeys(1_000)
-    hot.learn([[b"key", b"a", b"reads-per-second", 5_000, b"writes-per-second", 2]], 0)
+    hot.record_reports([[b"key", b"a", b"reads-per-second", 5_000, b"writes-per-second", 2]], 0)
     assert [hot.count("a", 1) for _ in range(5)] == [False] * 4 + [True]
 
 
@@ -140,7 +140,7 @@ def test_only_keys_that_this_process_reads_now_and_then_are_asked_about() -> Non
 def test_what_servers_say_takes_bounded_memory() -> None:
     hot = HotKeys(1)
     for number in range(3):
-        hot.learn([said(f"{number}:{key}", 9) for key in range(TOLD_MAX)], number)
-    assert hot.told_len(3) == TOLD_MAX
+        hot.record_reports([said(f"{number}:{key}", 9) for key in range(REPORTS_MAX)], number)
+    assert hot.reported_count(3) == REPORTS_MAX
     assert hot.count("2:7", 3)
     assert not hot.count("0:7", 3)

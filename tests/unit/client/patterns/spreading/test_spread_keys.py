@@ -7,7 +7,7 @@ import pytest
 
 from pycluster.client.errors import ResponseError
 from pycluster.client.patterns.spreading.async_spread_keys import _Spread
-from pycluster.client.patterns.steps.steps import Ask, Steps
+from pycluster.client.patterns.steps.steps import Send, Steps
 from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
 
@@ -25,7 +25,7 @@ class Servers:
         try:
             while True:
                 step = steps.throw(answer) if isinstance(answer, Exception) else steps.send(answer)
-                if isinstance(step, Ask):
+                if isinstance(step, Send):
                     answer = self._reply(step.request)
                 else:
                     answer = [self._reply(request) for request in step.requests]  # type: ignore[union-attr]

@@ -11,23 +11,23 @@ from pycluster.client.patterns.values.envelope import (
     COMPRESSED,
     Entry,
     LoadLock,
-    fresh_for_longer,
-    open_envelope,
-    seal,
+    pack_envelope,
+    parse_envelope,
+    with_fresh_until,
 )
-from pycluster.client.patterns.values.parts import PART_BYTES, cut, joined, keys_of
+from pycluster.client.patterns.values.parts import PART_BYTES, join_parts, part_keys, split_envelope
 
 STORED = bytes.fromhex("fc01006a0000018bcfe568000000002a0000") + b'{"a":1}'
 
 
 def entry_of(raw: bytes) -> Entry:
-    entry = open_envelope(raw)
+    entry = parse_envelope(raw)
     assert isinstance(entry, Entry)
     return entry
 
 
 def test_the_format_stays_as_it_is() -> None:
-    assert seal(b'{"a":1}', code=ord("j"), fresh_until_ms=1_700_000_000_000, cost_us=42) == STORED
+    assert pack_envelope(b'{"a":1}', code=ord("j"), fresh_until_ms=1_700_000_000_000, cost_us=42) == STORED
     entry = entry_of(STORED)
     assert (entry.code, entry.fresh_until_ms, entry.cost_us) == (ord("j"), 1_700_000_000_000, 42)
     assert entry.payload() == b'{"a":1}'
@@ -36,57 +36,59 @@ def test_the_format_stays_as_it_is() -> None:
 @given(raw=st.binary() | st.binary().map(lambda tail: b"\xfc\x01" + tail))
 def test_anything_else_under_a_key_is_read_or_refused(raw: bytes) -> None:
     try:
-        found = open_envelope(raw)
+        found = parse_envelope(raw)
         if isinstance(found, Entry):
             found.payload()
-            keys_of("key", found)
+            part_keys("key", found)
     except UnreadableValueError:
         pass
 
 
 def test_a_later_version_is_named() -> None:
     with pytest.raises(UnreadableValueError, match="version 2"):
-        open_envelope(b"\xfc\x02" + STORED[2:])
+        parse_envelope(b"\xfc\x02" + STORED[2:])
 
 
 def test_large_values_are_compressed_if_that_helps() -> None:
-    packed = entry_of(seal(b"a" * 10_000, code=1, fresh_until_ms=0, compress_above=4_096))
+    packed = entry_of(pack_envelope(b"a" * 10_000, code=1, fresh_until_ms=0, compress_above=4_096))
     assert packed.flags & COMPRESSED
     assert len(packed.raw) < 200
     assert packed.payload() == b"a" * 10_000
     noise = os.urandom(10_000)
-    assert not entry_of(seal(noise, code=1, fresh_until_ms=0, compress_above=4_096)).flags & COMPRESSED
+    assert (
+        not entry_of(pack_envelope(noise, code=1, fresh_until_ms=0, compress_above=4_096)).flags & COMPRESSED
+    )
 
 
 def test_a_lease_is_no_value() -> None:
-    assert open_envelope(LoadLock(b"token").raw) == LoadLock(b"token")
+    assert parse_envelope(LoadLock(b"token").raw) == LoadLock(b"token")
 
 
 def test_a_value_that_is_kept_fresh_changes_in_nothing_else() -> None:
-    later = entry_of(fresh_for_longer(STORED, 2**41))
+    later = entry_of(with_fresh_until(STORED, 2**41))
     assert (later.fresh_until_ms, later.cost_us, later.payload()) == (2**41, 42, b'{"a":1}')
 
 
 def test_a_very_large_value_is_cut_and_put_together() -> None:
     payload = os.urandom(2 * PART_BYTES + 1)
-    envelope = seal(payload, code=1, fresh_until_ms=5, tags=b"line\n")
-    parts = cut("key", envelope, len(b"line\n"), lambda: "0" * 16)
+    envelope = pack_envelope(payload, code=1, fresh_until_ms=5, tags=b"line\n")
+    parts = split_envelope("key", envelope, len(b"line\n"), lambda: "0" * 16)
     assert parts is not None
     assert [len(part) for part in parts.rest.values()] == [PART_BYTES, PART_BYTES, 1]
     head = entry_of(parts.head)
-    assert keys_of("key", head) == list(parts.rest)
-    whole = joined(head, list(parts.rest.values()))
+    assert part_keys("key", head) == list(parts.rest)
+    whole = join_parts(head, list(parts.rest.values()))
     assert whole is not None
     assert (whole.payload(), whole.tags, whole.raw) == (payload, b"line\n", envelope)
-    assert joined(head, [b"", None, b""]) is None
+    assert join_parts(head, [b"", None, b""]) is None
 
 
 def test_a_value_of_one_part_is_not_cut_and_an_absurd_one_is_refused() -> None:
-    assert cut("key", bytes(PART_BYTES), 0, str) is None
+    assert split_envelope("key", bytes(PART_BYTES), 0, str) is None
 
     class Huge(bytes):
         def __len__(self) -> int:
             return 2**40
 
     with pytest.raises(SerializationError, match="MiB"):
-        cut("key", Huge(), 0, lambda: "0" * 16)
+        split_envelope("key", Huge(), 0, lambda: "0" * 16)

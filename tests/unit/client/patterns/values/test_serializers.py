@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import JSON, MSGPACK, PICKLE, SerializationError, UnreadableValueError
-from pycluster.client.patterns.values.serializers import Codec, serializer_of
+from pycluster.client.patterns.values.serializers import Codec, resolve_serializer
 
 PLAIN = st.recursive(
     st.none() | st.booleans() | st.integers(-(2**63), 2**64 - 1) | st.floats(allow_nan=False) | st.text(),
@@ -134,7 +134,7 @@ def test_a_serializers_code_is_one_byte() -> None:
 
 
 def test_a_serializer_may_be_given_by_its_name() -> None:
-    assert (serializer_of("pickle"), serializer_of(MSGPACK)) == (PICKLE, MSGPACK)
+    assert (resolve_serializer("pickle"), resolve_serializer(MSGPACK)) == (PICKLE, MSGPACK)
     for odd in ("yaml", 7, None):
         with pytest.raises(UsageError, match="can be json, msgpack, pickle or an object"):
-            serializer_of(odd)  # type: ignore[arg-type]
+            resolve_serializer(odd)  # type: ignore[arg-type]

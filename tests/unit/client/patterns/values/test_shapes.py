@@ -151,7 +151,7 @@ def returning(hint: Any) -> Callable[[], Any]:
 def test_a_typed_result_comes_back_as_it_was(hint: Any, value: Any) -> None:
     shape = shape_of_result(returning(hint), frozenset())
     assert shape is not None
-    again = shape.built(json.loads(json.dumps(shape.stored(value))))
+    again = shape.decode(json.loads(json.dumps(shape.encode(value))))
     assert again == value
     assert type(again) is type(value)
     assert repr(again) == repr(value)
@@ -195,7 +195,7 @@ def test_a_value_of_another_type_than_promised_is_noticed() -> None:
     shape = shape_of_result(returning(User), frozenset())
     assert shape is not None
     with pytest.raises(SerializationError):
-        shape.stored({"name": "ada"})
+        shape.encode({"name": "ada"})
 
 
 @pytest.mark.parametrize(
@@ -211,21 +211,21 @@ def test_a_part_that_would_come_back_as_another_class_is_refused(hint: Any, valu
     shape = shape_of_result(returning(hint), frozenset())
     assert shape is not None
     with pytest.raises(SerializationError):
-        shape.stored(value)
+        shape.encode(value)
 
 
 def test_the_order_of_a_union_counts() -> None:
     for hint, plain in ((User | Order, 0), (Order | User, 1)):
         shape = shape_of_result(returning(hint), frozenset())
         assert shape is not None
-        assert shape.stored(ADA)[0] == plain
+        assert shape.encode(ADA)[0] == plain
 
 
 def test_bytes_leave_their_neighbours_as_earlier_versions_stored_them() -> None:
     shape = shape_of_result(returning(Picture), frozenset())
     assert shape is not None
-    assert shape.stored(Picture(b"", "a"))["thumbnail"] == "a"
-    assert shape.built({"data": "", "thumbnail": "a"}) == Picture("", "a")  # type: ignore[arg-type]
+    assert shape.encode(Picture(b"", "a"))["thumbnail"] == "a"
+    assert shape.decode({"data": "", "thumbnail": "a"}) == Picture("", "a")  # type: ignore[arg-type]
 
 
 def test_msgpack_needs_no_help_with_bytes() -> None:
