@@ -18,7 +18,7 @@ from pycluster.bus.requests.request_handler import Request, Session
 from pycluster.bus.requests.run_requests import handle_switchover, move
 from pycluster.bus.requests.settings_handler import stream_settings
 from pycluster.bus.runner.runner import HostRunner
-from pycluster.cluster.care.charter_view import missed_data
+from pycluster.cluster.care.charter_view import unavailable_shards
 from pycluster.cluster.care.replication_report import acknowledgement_waits, replication_stalls
 from pycluster.cluster.charter.charter import HostId, Incarnation
 from pycluster.cluster.host import Host
@@ -34,16 +34,16 @@ from pycluster.cluster.messages.local import (
     encode,
 )
 from pycluster.cluster.messages.members import (
-    AdmitNodes,
-    MemberRequest,
-    MembersChanged,
+    AddNodesRequest,
+    MembershipReply,
+    MembershipRequest,
     MoveReplica,
-    ReleaseHost,
+    RemoveHostRequest,
 )
-from pycluster.cluster.messages.questions import GiveWay, HostQuestion
-from pycluster.cluster.messages.requests import RequestEnded
+from pycluster.cluster.messages.questions import ExecRequest, HostRequest
+from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.runs import MoveRequest, SwitchoverRequest
-from pycluster.cluster.messages.settings import FollowSettings
+from pycluster.cluster.messages.settings import WatchSettings
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
 from pycluster.cluster.view import UnknownNodeError
 from pycluster.files.history import HISTORY_NAME, HistoryFile
@@ -97,7 +97,7 @@ class Bus:
             self.replacement_requested,
             self._queries.validated_changes,
         )
-        self.replacement: GiveWay | None = None
+        self.replacement: ExecRequest | None = None
         """The program that replaces this process once ``replacement_requested`` is set."""
         self._connections_count = 0
 
@@ -157,23 +157,23 @@ class Bus:
                 tasks.start_soon(handle_switchover, self.runner, stream, incarnation, message)
             case MoveRequest() if incarnation is not None:
                 tasks.start_soon(move, self.runner, stream, incarnation, message)
-            case message if isinstance(message, MemberRequest):
+            case message if isinstance(message, MembershipRequest):
                 await self._change_members(stream, message, stream.peer.host_id)
-            case message if isinstance(message, HostQuestion):
+            case message if isinstance(message, HostRequest):
                 await stream.send(encode(await self._queries.handle(message, None)))
             case _:
                 raise MessageError(f"{type(message).__name__} is only accepted from the local host")
 
-    async def _change_members(self, frames: Frames, request: MemberRequest, host_id: HostId) -> None:
-        if isinstance(request, AdmitNodes):
+    async def _change_members(self, frames: Frames, request: MembershipRequest, host_id: HostId) -> None:
+        if isinstance(request, AddNodesRequest):
             problem = await self._members.add_nodes(request, host_id)
-        elif isinstance(request, ReleaseHost):
+        elif isinstance(request, RemoveHostRequest):
             problem = await remove_host(self.runner, request.host_id)
         elif isinstance(request, MoveReplica):
             problem = await self._members.move(request.node_id, request.shard_id)
         else:
             problem = await self._members.remove_nodes(request)
-        await frames.send(encode(MembersChanged(problem=problem)))
+        await frames.send(encode(MembershipReply(problem=problem)))
 
     async def _handle_client_message(self, frames: FrameStream, message: object) -> None:
         """Handle a message from the supervisor or the CLI."""
@@ -193,18 +193,18 @@ class Bus:
             case NodeExited():
                 incarnation = Incarnation(node_id=message.node_id, run_id=message.run_id)
                 with self.runner.events() as host:
-                    host.nodes.handle_ended(incarnation, unix_ms=unix_ms)
-            case message if isinstance(message, MemberRequest):
+                    host.nodes.handle_exited(incarnation, unix_ms=unix_ms)
+            case message if isinstance(message, MembershipRequest):
                 await self._change_members(frames, message, self.runner.host.host_id)
-            case GiveWay() if not self._has_supervisor:
-                await frames.send(encode(RequestEnded(number=0)))
+            case ExecRequest() if not self._has_supervisor:
+                await frames.send(encode(RequestDone(request_id=0)))
                 log.info("exiting to be replaced by %s", message.words[0])
                 self.replacement = message
                 self.replacement_requested.set()
-            case message if isinstance(message, HostQuestion):
+            case message if isinstance(message, HostRequest):
                 call = None if self.peers is None else self.peers.connect
                 await frames.send(encode(await self._queries.handle(message, call)))
-            case FollowSettings():
+            case WatchSettings():
                 await stream_settings(self.runner, frames)
             case VersionsQuestion():
                 await frames.send(encode(self._versions()))
@@ -222,19 +222,19 @@ class Bus:
             if host_id in host.cluster_map.hosts_by_id
         }
         # Assume that the last known coordinator is still active, unless it was this host.
-        has_coordinator = host.leads or host.coordinator != host.host_id
+        has_coordinator = host.is_coordinator or host.coordinator != host.host_id
         problems = {} if self.peers is None else dict(self.peers.problems)
         return Versions(hosts=hosts, is_led=has_coordinator, problems=problems)
 
     def _status(self, *, with_nodes: bool) -> BusStatus:
-        view, lives = self.runner.published.view, self.runner.host.nodes.lives
+        view, lives = self.runner.published.view, self.runner.host.nodes.node_states
         reports = (
             NodeReport(record=node, pid=life.pid, status=life.status)
             if (life := lives.get(node.node_id)) is not None
             else NodeReport(record=node)
             for node in (view.nodes if with_nodes else ())
         )
-        cluster_map, all_lives = self.runner.host.cluster_map, self.runner.host.lives
+        cluster_map, all_lives = self.runner.host.cluster_map, self.runner.host.node_states
         waits = acknowledgement_waits(cluster_map, all_lives) | self.runner.host.waits
         return BusStatus(
             cluster_id=view.cluster_id,
@@ -242,6 +242,6 @@ class Bus:
             view_version=view.version,
             current_epoch=view.current_epoch,
             nodes=tuple(reports),
-            waits=tuple(missed_data(cluster_map, waits)),
+            waits=tuple(unavailable_shards(cluster_map, waits)),
             stalls=tuple(replication_stalls(cluster_map, all_lives)),
         )

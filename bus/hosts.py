@@ -22,12 +22,12 @@ from pycluster.cluster.charter.charter import HostId, Incarnation
 from pycluster.cluster.charter.host_changes import ChangeHostAddress
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.peers import (
-    MESSAGES_KNOWN,
-    Beat,
-    CharterAmended,
-    CharterMissing,
-    CharterNews,
+    MESSAGE_SET_REVISION,
+    CommittedDelta,
+    CommittedMap,
+    Heartbeat,
     LeaseRequest,
+    MapRequest,
 )
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime import clock
@@ -37,7 +37,7 @@ from pycluster.runtime.release import VERSION
 
 log = logging.getLogger(__name__)
 
-ACCEPTED_FROM_NON_MEMBERS = Beat | CharterNews | CharterAmended | CharterMissing | LeaseRequest
+ACCEPTED_FROM_NON_MEMBERS = Heartbeat | CommittedMap | CommittedDelta | MapRequest | LeaseRequest
 """Messages accepted from hosts that have left or are not yet known here. Such a host either needs the latest
 cluster map or has a newer one.
 """
@@ -75,7 +75,7 @@ class Peers:
             token=clock.new_token(),
             bus_host=spec.bus_host,
             bus_port=spec.bus_port,
-            knows=MESSAGES_KNOWN,
+            knows=MESSAGE_SET_REVISION,
             version=VERSION[:VERSION_CHARS_MAX],
         )
         self.versions: dict[HostId, str] = {}
@@ -170,7 +170,9 @@ class Peers:
     async def _update_addresses(self) -> None:
         """While this host is the coordinator, write changed host addresses to the cluster map."""
         while True:
-            await self._runner.wait_until(lambda: self._runner.host.leads and any(self._address_changes()))
+            await self._runner.wait_until(
+                lambda: self._runner.host.is_coordinator and any(self._address_changes())
+            )
             with self._runner.events() as host:
                 for change in self._address_changes():
                     host.propose(change, now_ms=clock.boottime_ms())

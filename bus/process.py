@@ -22,9 +22,9 @@ from pycluster.bus.runner.runner import HostRunner
 from pycluster.bus.runner.shared_lease import SharedLease, host_display_name
 from pycluster.bus.spec import NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN, BusSpec
 from pycluster.cluster.host import Host
-from pycluster.cluster.messages.questions import GiveWay
-from pycluster.cluster.rules import Rules
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.messages.questions import ExecRequest
+from pycluster.cluster.rules import FailoverRules
+from pycluster.cluster.votes.memory import PersistentState
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.lease_page import PAGE_NAME, LeasePage, remove_page
 from pycluster.files.state_file import StateFile, load
@@ -49,7 +49,7 @@ class BusError(Exception):
     """
 
 
-def run(spec: BusSpec) -> GiveWay | None:
+def run(spec: BusSpec) -> ExecRequest | None:
     """Run the bus, blocking until SIGTERM or SIGINT. If it cannot start, log one line and exit with status 1.
 
     Returns the program that must replace this process, if a replacement was requested.
@@ -66,7 +66,7 @@ def run(spec: BusSpec) -> GiveWay | None:
 
 async def serve(
     spec: BusSpec, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
-) -> GiveWay | None:
+) -> ExecRequest | None:
     """Run the bus until SIGTERM, SIGINT or cancellation. Reports started once it is listening.
 
     Returns the same as :func:`run`.
@@ -79,9 +79,9 @@ async def serve(
     node_timeout_ms = spec.node_timeout_ms
     if spec.bus_port:
         node_timeout_ms = max(node_timeout_ms, NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN)
-    rules = Rules(
+    rules = FailoverRules(
         ack_replicas=spec.ack_replicas,
-        files_first=spec.files_first,
+        fsync_always=spec.files_first,
         node_timeout_ms=node_timeout_ms,
         min_replicas_kept=spec.copies_kept,
     )
@@ -147,8 +147,8 @@ async def _wait_for_map_propagation(runner: HostRunner) -> None:
     Otherwise they would only learn it once a new coordinator is elected.
     """
     with trio.move_on_after(FINAL_SYNC_TIMEOUT_S):
-        await runner.wait_until(lambda: not runner.host.uninformed)
-    if lagging := runner.host.uninformed:
+        await runner.wait_until(lambda: not runner.host.outdated_hosts)
+    if lagging := runner.host.outdated_hosts:
         log.warning(
             "stopping before %s acknowledged the last cluster map change",
             ", ".join(map(host_display_name, lagging)),
@@ -160,7 +160,7 @@ async def _cancel_when_set(event: trio.Event, scope: trio.CancelScope) -> None:
     scope.cancel()
 
 
-def open_state(spec: BusSpec) -> tuple[StateFile, Memory]:
+def open_state(spec: BusSpec) -> tuple[StateFile, PersistentState]:
     """Load the persistent state written by an earlier bus or prepared by the supervisor.
 
     Raises:
@@ -176,8 +176,8 @@ def open_state(spec: BusSpec) -> tuple[StateFile, Memory]:
     except StateFileError as exc:
         raise BusError(f"{path}: {exc}") from exc
     persistent_state = memory_of(saved, clock.new_node_id)
-    if persistent_state.known.cluster_id != spec.cluster_id:
-        raise BusError(f"{path} belongs to cluster {persistent_state.known.cluster_id}")
+    if persistent_state.committed_map.cluster_id != spec.cluster_id:
+        raise BusError(f"{path} belongs to cluster {persistent_state.committed_map.cluster_id}")
     return state_file, persistent_state
 
 

@@ -14,8 +14,8 @@ from typing import Self
 from pycluster.chaos.namespaces import Lan, Machine
 from pycluster.chaos.timeline import poll_until_timeout
 from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
-from pycluster.cluster.charter.voters import wanted_count
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.charter.voters import desired_voter_count
+from pycluster.cluster.votes.memory import PersistentState
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.state_format import memory_of
@@ -32,7 +32,7 @@ START_TIMEOUT_S = 150
 """Longer than a host's own startup timeout, so that the host can report why it failed."""
 
 
-def load_persistent_state(directory: Path) -> Memory:
+def load_persistent_state(directory: Path) -> PersistentState:
     """Load the persistent state of a host's bus. Raises `FileNotFoundError` before the host's first start."""
     return memory_of(load(directory / STATE_NAME)[1], lambda: "")
 
@@ -59,7 +59,7 @@ class Host:
     @property
     def cluster_map(self) -> ClusterMap:
         """The cluster map that this host's bus has persisted."""
-        return self._persistent_state().known
+        return self._persistent_state().committed_map
 
     @property
     def host_id(self) -> str:
@@ -142,7 +142,7 @@ class Host:
             if node.state != SERVING or (node.role == "replica" and node.link != "up")
         )
 
-    def _persistent_state(self) -> Memory:
+    def _persistent_state(self) -> PersistentState:
         return load_persistent_state(self.directory.path)
 
     def _module_args(self, command: str) -> list[str]:
@@ -239,14 +239,14 @@ class HostCluster:
             cluster_map = self.cluster_map
             outdated = [host for host in self.hosts if host.cluster_map != cluster_map]
             parts = [f"host {host.name} has an outdated cluster map" for host in outdated]
-            parts += [f"host {host.bus_host} is fenced" for host in cluster_map.hosts if host.is_out]
-            if len(cluster_map.voters_before) < wanted_count(len(self.hosts)):
-                parts.append(f"only {len(cluster_map.voters_before)} hosts are voters")
+            parts += [f"host {host.bus_host} is fenced" for host in cluster_map.hosts if host.is_fenced]
+            if len(cluster_map.previous_voters) < desired_voter_count(len(self.hosts)):
+                parts.append(f"only {len(cluster_map.previous_voters)} hosts are voters")
             for shard in cluster_map.shards:
                 replica_count = len(cluster_map.members_by_shard[shard.shard_id]) - 1
                 if shard.primary_run_id is None or len(shard.in_sync_set) < replica_count:
                     parts.append(
-                        f"slots {shard.title} have {len(shard.in_sync_set)} of {replica_count} replicas in sync"
+                        f"slots {shard.display_name} have {len(shard.in_sync_set)} of {replica_count} replicas in sync"
                     )
             return ", ".join(parts) or ", ".join(
                 filter(None, (host.health_problems() for host in self.hosts))

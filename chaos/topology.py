@@ -45,7 +45,7 @@ class Topology:
     @property
     def cluster_map(self) -> ClusterMap:
         """The newest cluster map that any of the hosts has on disk."""
-        cluster_maps = (load_persistent_state(each.path).known for each in self._directories.values())
+        cluster_maps = (load_persistent_state(each.path).committed_map for each in self._directories.values())
         return max(cluster_maps, key=lambda each: each.version)
 
     def local_shards(self) -> list[ShardRecord]:

@@ -7,13 +7,13 @@ from collections.abc import Iterable
 from pycluster.cluster.care.caretaker import Controller
 from pycluster.cluster.care.host_health import HostHealth
 from pycluster.cluster.charter.charter import ClusterMap, HostId
-from pycluster.cluster.charter.voters import VoterKeeper
-from pycluster.cluster.messages.peers import Beat, LeaseRequest, VoterReport
-from pycluster.cluster.rules import Rules
+from pycluster.cluster.charter.voters import VoterSelector
+from pycluster.cluster.messages.peers import Heartbeat, LeaseRequest, VoterReport
+from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.votes.ballots import Coordinator
 from pycluster.cluster.votes.outbox import Outbox
 
-BEAT_MS = 250
+HEARTBEAT_INTERVAL_MS = 250
 
 
 class CoordinatorDuties:
@@ -28,37 +28,39 @@ class CoordinatorDuties:
     """
 
     def __init__(
-        self, host_id: HostId, rules: Rules, coordinator: Coordinator, outbox: Outbox, *, now_ms: int
+        self, host_id: HostId, rules: FailoverRules, coordinator: Coordinator, outbox: Outbox, *, now_ms: int
     ) -> None:
         self._host_id = host_id
         self._rules = rules
         self._coordinator = coordinator
         self._outbox = outbox
         self.controller: Controller | None = None
-        self._hosts = HostHealth()
-        self._voters = VoterKeeper()
-        self._beat_ms = now_ms
+        self._host_health = HostHealth()
+        self._voter_selector = VoterSelector()
+        self._next_heartbeat_ms = now_ms
 
     def handle_report(self, sender: HostId, report: VoterReport) -> None:
         """Record a voter's report on the other hosts."""
-        self._hosts.handle_report(sender, report)
+        self._host_health.handle_report(sender, report)
 
-    def handle_answer(self, sender: HostId, *, now_ms: int) -> None:
+    def record_contact(self, sender: HostId, *, now_ms: int) -> None:
         """Record that a host has responded, which shows that it receives this host's messages."""
-        self._voters.handle_answer(sender, now_ms=now_ms)
+        self._voter_selector.record_contact(sender, now_ms=now_ms)
 
-    def greet(self, host_id: HostId, request: LeaseRequest, cluster_map: ClusterMap, *, now_ms: int) -> None:
+    def handle_lease_request(
+        self, host_id: HostId, request: LeaseRequest, cluster_map: ClusterMap, *, now_ms: int
+    ) -> None:
         """Handle a lease request as the coordinator: send a heartbeat if the requester follows a different
         ballot.
         """
-        if not self._coordinator.leads or host_id == self._host_id:
+        if not self._coordinator.is_leader or host_id == self._host_id:
             return
-        if request.is_answered:
-            self._voters.handle_answer(host_id, now_ms=now_ms)
-        if request.ballot != self._coordinator.ballot.mark:
-            self._beat(host_id, cluster_map)
+        if request.got_recent_reply:
+            self._voter_selector.record_contact(host_id, now_ms=now_ms)
+        if request.ballot_fingerprint != self._coordinator.ballot.fingerprint:
+            self._send_heartbeat(host_id, cluster_map)
 
-    def lead(self, cluster_map: ClusterMap, report: VoterReport | None, *, now_ms: int) -> None:
+    def run_duties(self, cluster_map: ClusterMap, report: VoterReport | None, *, now_ms: int) -> None:
         """Run the duties that are due. Call this only while this host is the coordinator.
 
         `report` is this host's own voter report, or None in a single-host cluster.
@@ -66,20 +68,22 @@ class CoordinatorDuties:
         if self.controller is None:
             self.controller = Controller(self._rules)
             self.controller.handle_cluster_map(cluster_map)
-            self._hosts.forget()
-            self._voters = VoterKeeper()
-            self._beat_ms = now_ms + BEAT_MS
-            self._beat_all(cluster_map.hosts_by_id, cluster_map)
-        elif now_ms >= self._beat_ms:
+            self._host_health.clear()
+            self._voter_selector = VoterSelector()
+            self._next_heartbeat_ms = now_ms + HEARTBEAT_INTERVAL_MS
+            self._send_heartbeats(cluster_map.hosts_by_id, cluster_map)
+        elif now_ms >= self._next_heartbeat_ms:
             # Heartbeats go only to voters and unresponsive hosts. The others confirm the coordinator's ballot
             # in their lease requests. A host that sends none may have moved on to a higher ballot, and
             # replies with a nack.
-            self._beat_ms = now_ms + BEAT_MS
-            unheard = self._voters.unheard(cluster_map, now_ms=now_ms)
-            self._beat_all({*cluster_map.voters, *cluster_map.voters_before, *unheard}, cluster_map)
+            self._next_heartbeat_ms = now_ms + HEARTBEAT_INTERVAL_MS
+            unresponsive = self._voter_selector.unresponsive_hosts(cluster_map, now_ms=now_ms)
+            self._send_heartbeats(
+                {*cluster_map.voters, *cluster_map.previous_voters, *unresponsive}, cluster_map
+            )
         if report is not None:
-            self._judge_hosts(self.controller, cluster_map, report, now_ms)
-        changes, directives = self.controller.look(now_ms=now_ms)
+            self._reconcile_hosts(self.controller, cluster_map, report, now_ms)
+        changes, directives = self.controller.reconcile(now_ms=now_ms)
         for change in changes:
             self._coordinator.propose(change)
         for directive in directives:
@@ -87,39 +91,41 @@ class CoordinatorDuties:
         if changes:
             self._coordinator.handle_time(cluster_map, now_ms=now_ms)
 
-    def leave(self) -> None:
+    def step_down(self) -> None:
         """Stop the controller and fail its pending requests, because this host is no longer the
         coordinator.
         """
         if self.controller is not None:
-            self.controller.give_up()
+            self.controller.abort_requests()
             self.controller = None
 
     def next_deadline_ms(self, *, has_peers: bool) -> int | None:
-        """Return when :meth:`lead` must next be called, or None if no timer is pending."""
+        """Return when :meth:`run_duties` must next be called, or None if no timer is pending."""
         if self.controller is None:
             return None
-        deadlines = [self.controller.next_deadline_ms(), self._beat_ms if has_peers else None]
+        deadlines = [self.controller.next_deadline_ms(), self._next_heartbeat_ms if has_peers else None]
         return min((each for each in deadlines if each is not None), default=None)
 
-    def _judge_hosts(
+    def _reconcile_hosts(
         self, controller: Controller, cluster_map: ClusterMap, report: VoterReport, now_ms: int
     ) -> None:
         """Fence hosts that a quorum cannot reach, unfence those that have recovered, and adjust the
         voters.
         """
-        self._hosts.handle_report(self._host_id, report)
-        verdict = self._hosts.judge(cluster_map)
+        self._host_health.handle_report(self._host_id, report)
+        verdict = self._host_health.verdict(cluster_map)
         for change in verdict.changes:
             self._coordinator.propose(change)
-        controller.handle_hosts(silent=verdict.silent, over=verdict.over)
-        if (wanted := self._voters.decide(cluster_map, self._host_id, now_ms=now_ms)) is not None:
-            self._coordinator.propose(wanted)
+        controller.handle_hosts(unreachable=verdict.unreachable, lease_expired=verdict.lease_expired)
+        if (
+            voter_change := self._voter_selector.decide(cluster_map, self._host_id, now_ms=now_ms)
+        ) is not None:
+            self._coordinator.propose(voter_change)
 
-    def _beat_all(self, host_ids: Iterable[HostId], cluster_map: ClusterMap) -> None:
+    def _send_heartbeats(self, host_ids: Iterable[HostId], cluster_map: ClusterMap) -> None:
         for host_id in sorted(host_ids):
             if host_id != self._host_id:
-                self._beat(host_id, cluster_map)
+                self._send_heartbeat(host_id, cluster_map)
 
-    def _beat(self, host_id: HostId, cluster_map: ClusterMap) -> None:
-        self._outbox.send(host_id, Beat(ballot=self._coordinator.ballot, version=cluster_map.version))
+    def _send_heartbeat(self, host_id: HostId, cluster_map: ClusterMap) -> None:
+        self._outbox.send(host_id, Heartbeat(ballot=self._coordinator.ballot, version=cluster_map.version))

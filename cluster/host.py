@@ -10,12 +10,12 @@ from collections.abc import Container, Mapping
 
 from pycluster.cluster.care.gossip import Gossip
 from pycluster.cluster.care.handover import Switchover
-from pycluster.cluster.care.health import NodeHealth, NodeLife
+from pycluster.cluster.care.health import LocalNodeState, NodeHealth
 from pycluster.cluster.care.last_copies import is_spared
 from pycluster.cluster.care.migration import Migration
 from pycluster.cluster.care.replica_move import ReplicaMove
 from pycluster.cluster.care.replication_health import ReplicationHealth
-from pycluster.cluster.care.reporter import Reporter
+from pycluster.cluster.care.reporter import HostReporter
 from pycluster.cluster.care.shard_care import PrimaryChange
 from pycluster.cluster.charter.changes import Change
 from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
@@ -23,41 +23,41 @@ from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.coordinator import CoordinatorDuties
 from pycluster.cluster.messages.peers import (
     Accept,
-    AcceptAmended,
+    AcceptDelta,
     Accepted,
-    Beat,
-    BeatAnswer,
-    CharterAmended,
-    CharterMissing,
-    CharterNews,
+    CommittedDelta,
+    CommittedMap,
+    GossipDigest,
+    GossipUpdate,
+    GossipVersionVector,
+    Heartbeat,
+    HeartbeatReply,
     HostReport,
-    HostReportHeard,
-    LeaseAnswer,
+    HostReportAck,
+    LeaseReply,
     LeaseRequest,
-    News,
-    NewsDigest,
-    NewsVersions,
-    NodeNews,
-    Outvoted,
+    MapRequest,
+    Nack,
+    NodeGossip,
     VoterReport,
 )
 from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
-from pycluster.cluster.rules import Rules
-from pycluster.cluster.step import Agenda, Step
+from pycluster.cluster.rules import FailoverRules
+from pycluster.cluster.step import Step, StepQueue
 from pycluster.cluster.view import NodeId, ShardId
-from pycluster.cluster.votes.agreement import Agreement
-from pycluster.cluster.votes.agreement import Message as AgreementMessage
+from pycluster.cluster.votes.agreement import ConsensusMessage as AgreementMessage
+from pycluster.cluster.votes.agreement import PaxosParticipant
 from pycluster.cluster.votes.ballots import Proposal
-from pycluster.cluster.votes.leases import LeaseGiver, LeaseHolder
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.votes.leases import LeaseGrantor, LeaseHolder
+from pycluster.cluster.votes.memory import PersistentState
 from pycluster.cluster.votes.outbox import Outbox
-from pycluster.cluster.votes.versions import Versions
+from pycluster.cluster.votes.versions import MapDistributor
 
-NUMBERS_PER_INCARNATION = 2**32
+SEQS_PER_INCARNATION = 2**32
 """The range of sequence numbers that each start of the bus reserves for its reports and views. The next start
 continues above this range, so the numbers themselves need not be persisted.
 """
-LATE_MS = 100
+STALL_THRESHOLD_MS = 100
 """A bus that wakes up this long after its deadline was stalled, and may have missed messages."""
 
 
@@ -65,36 +65,38 @@ class Host:
     """The state machine of one host: consensus, leases, gossip and, on the coordinator, the controller.
 
     Args:
-        memory: The persistent state, either loaded from disk or newly created.
+        persistent_state: The persistent state, either loaded from disk or newly created.
         rules: The failover rules, which are the same on all hosts.
         rng: The source of jitter, which keeps hosts from acting at the same moment.
         now_ms: The monotonic time, including time spent suspended.
     """
 
-    def __init__(self, memory: Memory, rules: Rules, rng: random.Random, *, now_ms: int) -> None:
-        self.host_id = memory.host_id
+    def __init__(
+        self, persistent_state: PersistentState, rules: FailoverRules, rng: random.Random, *, now_ms: int
+    ) -> None:
+        self.host_id = persistent_state.host_id
         self._rules = rules
-        self._incarnation = memory.incarnation + 1
+        self._incarnation = persistent_state.incarnation + 1
         self._outbox = Outbox()
         self._outbox.must_save = True
-        self._agenda = Agenda(self.host_id, self._outbox)
-        self.cluster_map = memory.known
+        self._steps = StepQueue(self.host_id, self._outbox)
+        self.cluster_map = persistent_state.committed_map
         """The latest cluster map that is known to be committed."""
-        self._versions = Versions(self.host_id, self.cluster_map, self._outbox)
+        self._distributor = MapDistributor(self.host_id, self.cluster_map, self._outbox)
         self.nodes = NodeHealth(self._members(), node_timeout_ms=rules.node_timeout_ms, now_ms=now_ms)
-        self._agreement = Agreement(
-            memory.vote, self.host_id, self._outbox, rng, self._announce, now_ms=now_ms
+        self._consensus = PaxosParticipant(
+            persistent_state.acceptor_state, self.host_id, self._outbox, rng, self._on_commit, now_ms=now_ms
         )
-        self._coordinator = self._agreement.coordinator
-        first_number = self._incarnation * NUMBERS_PER_INCARNATION
-        self._gossip = Gossip(self.host_id, first_number, self._outbox, rng, now_ms=now_ms)
-        self._lease = LeaseHolder(self.host_id, self._outbox, now_ms=now_ms)
-        self._leases = LeaseGiver(self._outbox, now_ms=now_ms)
+        self._coordinator = self._consensus.coordinator
+        first_seq = self._incarnation * SEQS_PER_INCARNATION
+        self._gossip = Gossip(self.host_id, first_seq, self._outbox, rng, now_ms=now_ms)
+        self._lease_holder = LeaseHolder(self.host_id, self._outbox, now_ms=now_ms)
+        self._lease_grantor = LeaseGrantor(self._outbox, now_ms=now_ms)
         self._duties = CoordinatorDuties(self.host_id, rules, self._coordinator, self._outbox, now_ms=now_ms)
-        self._reporter = Reporter(first_number, self._outbox, rules, now_ms=now_ms)
+        self._reporter = HostReporter(first_seq, self._outbox, rules, now_ms=now_ms)
         self._replication = ReplicationHealth(rules.ack_replicas)
-        self._wanted_wake_ms: int | None = None
-        self._is_counted = False
+        self._expected_wake_ms: int | None = None
+        self._is_start_persisted = False
         """Whether this start has been persisted. Until it has, the next start would reuse its sequence
         numbers.
         """
@@ -106,26 +108,30 @@ class Host:
         """The time until which this host's primaries may accept writes, or None if the host needs no
         lease.
         """
-        return self._lease.until_ms(self.cluster_map, self._agreement.voter.vote.accepted)
+        return self._lease_holder.until_ms(self.cluster_map, self._consensus.acceptor.state.accepted)
 
     @property
     def _has_peers(self) -> bool:
         return len(self.cluster_map.hosts) > 1
 
     @property
-    def lives(self) -> Mapping[NodeId, NodeLife | NodeNews]:
+    def node_states(self) -> Mapping[NodeId, LocalNodeState | NodeGossip]:
         """The health of the nodes of all hosts, as known to this host."""
-        return self._gossip.lives(self.cluster_map, self.nodes.lives) if self._has_peers else self.nodes.lives
+        return (
+            self._gossip.node_states(self.cluster_map, self.nodes.node_states)
+            if self._has_peers
+            else self.nodes.node_states
+        )
 
     @property
-    def lives_changes(self) -> int:
-        """A counter that increases with every change of :attr:`lives`."""
-        return self.nodes.changes + self._gossip.changes
+    def node_state_change_count(self) -> int:
+        """A counter that increases with every change of :attr:`node_states`."""
+        return self.nodes.change_count + self._gossip.change_count
 
     @property
-    def leads(self) -> bool:
+    def is_coordinator(self) -> bool:
         """Whether this host is the coordinator."""
-        return self._coordinator.leads
+        return self._coordinator.is_leader
 
     @property
     def coordinator(self) -> HostId:
@@ -133,11 +139,11 @@ class Host:
         return self._coordinator.coordinator
 
     @property
-    def uninformed(self) -> tuple[HostRecord, ...]:
+    def outdated_hosts(self) -> tuple[HostRecord, ...]:
         """The hosts that have not yet confirmed the latest map version. Empty unless this host is the
         coordinator.
         """
-        return self._versions.uninformed() if self.leads else ()
+        return self._distributor.outdated_hosts() if self.is_coordinator else ()
 
     @property
     def waits(self) -> dict[ShardId, str]:
@@ -151,13 +157,13 @@ class Host:
         """The number of times that this host's bus has started."""
         return self._incarnation
 
-    def memory(self) -> Memory:
+    def persistent_state(self) -> PersistentState:
         """Return the state that must be persisted."""
-        accepted = self._agreement.voter.vote.accepted
-        return Memory(
+        accepted = self._consensus.acceptor.state.accepted
+        return PersistentState(
             host_id=self.host_id,
             incarnation=self._incarnation,
-            vote=self._agreement.voter.vote,
+            acceptor_state=self._consensus.acceptor.state,
             # Compare the complete maps: one that was accepted but never committed may have the same version.
             cluster_map=None if accepted == self.cluster_map else self.cluster_map,
         )
@@ -168,8 +174,8 @@ class Host:
         """
         if (controller := self._duties.controller) is None:
             return []
-        entered, controller.entered = controller.entered, []
-        return entered
+        primary_changes, controller.primary_changes = controller.primary_changes, []
+        return primary_changes
 
     # Events. After passing a node event to `nodes.handle_...`, call `handle_time`.
 
@@ -213,71 +219,71 @@ class Host:
 
     def handle_message(self, sender: HostId, message: object, *, now_ms: int) -> None:
         """Handle a message from another host."""
-        self._notice_lateness(now_ms)
+        self._compensate_for_stall(now_ms)
         self._handle(sender, message, now_ms)
         self.handle_time(now_ms=now_ms)
 
     def handle_saved(self, *, now_ms: int) -> None:
         """Continue after the last step's `save` has become durable and its `then_send` has been sent."""
-        self._is_counted = True
-        for envelope in self._agenda.take_saved():
+        self._is_start_persisted = True
+        for envelope in self._steps.take_saved():
             self._handle(self.host_id, envelope.message, now_ms)
         self.handle_time(now_ms=now_ms)
 
-    def look_at_nodes(self, awake: Container[NodeId], *, now_ms: int, unix_ms: int) -> None:
-        """Run a health check (:meth:`NodeHealth.look`), and schedule hung nodes to be killed unless
+    def check_nodes(self, responsive: Container[NodeId], *, now_ms: int, unix_ms: int) -> None:
+        """Run a health check (:meth:`NodeHealth.check`), and schedule hung nodes to be killed unless
         spared.
         """
-        hanging = self.nodes.look(awake, now_ms=now_ms, unix_ms=unix_ms)
-        has_lease = self.lease_until_ms is not None
+        hung = self.nodes.check(responsive, now_ms=now_ms, unix_ms=unix_ms)
+        needs_lease = self.lease_until_ms is not None
         spared = [
             incarnation
-            for incarnation in hanging
+            for incarnation in hung
             if is_spared(
-                self.nodes.lives[incarnation.node_id],
+                self.nodes.node_states[incarnation.node_id],
                 self.cluster_map,
-                self.lives,
+                self.node_states,
                 self._rules,
-                has_lease=has_lease,
+                needs_lease=needs_lease,
             )
         ]
-        self.nodes.spare(spared)
-        self._agenda.end(incarnation for incarnation in hanging if incarnation not in spared)
-        self._replication.check(self.nodes, self.cluster_map, self.lives, now_ms=now_ms)
+        self.nodes.set_spared(spared)
+        self._steps.kill(incarnation for incarnation in hung if incarnation not in spared)
+        self._replication.check(self.nodes, self.cluster_map, self.node_states, now_ms=now_ms)
         self.handle_time(now_ms=now_ms)
 
     def handle_time(self, *, now_ms: int) -> None:
         """Run all work that is due. Must also be called at :meth:`next_deadline_ms`."""
-        self._notice_lateness(now_ms)
+        self._compensate_for_stall(now_ms)
         if self._replication.needs_check(self.nodes, self.cluster_map):
-            self._replication.check(self.nodes, self.cluster_map, self.lives, now_ms=now_ms)
+            self._replication.check(self.nodes, self.cluster_map, self.node_states, now_ms=now_ms)
         if self._has_peers:
             # Lease requests also serve as the host's heartbeat to the voters. A sole voter therefore sends
             # one to itself, although it needs no lease.
-            self._lease.handle_time(self.cluster_map, self._coordinator.ballot, now_ms=now_ms)
+            self._lease_holder.handle_time(self.cluster_map, self._coordinator.ballot, now_ms=now_ms)
             peers = [host.host_id for host in self.cluster_map.hosts if host.host_id != self.host_id]
-            if self._is_counted:
+            if self._is_start_persisted:
                 self._gossip.handle_time(self.nodes, peers, now_ms=now_ms)
-        self._agreement.handle_time(self.cluster_map, now_ms=now_ms)
-        if self._coordinator.leads:
-            self._lead(now_ms)
+        self._consensus.handle_time(self.cluster_map, now_ms=now_ms)
+        if self._coordinator.is_leader:
+            self._run_coordinator_duties(now_ms)
         else:
-            self._duties.leave()
-        if self._is_counted:
+            self._duties.step_down()
+        if self._is_start_persisted:
             self._reporter.handle_time(self.nodes, self.cluster_map, self._coordinator.ballot, now_ms=now_ms)
-        self._deliver_own(now_ms)
+        self._deliver_loopback(now_ms)
         deadline_ms = self.next_deadline_ms()
         # Clamp to now, so that a deadline that has already passed does not make the next event look late.
-        self._wanted_wake_ms = None if deadline_ms is None else max(deadline_ms, now_ms)
+        self._expected_wake_ms = None if deadline_ms is None else max(deadline_ms, now_ms)
 
     def next_deadline_ms(self) -> int | None:
         """Return when :meth:`handle_time` must next be called, or None if no timer is pending."""
-        deadlines = [self._agreement.next_deadline_ms(self.cluster_map)]
-        if self._is_counted:
+        deadlines = [self._consensus.next_deadline_ms(self.cluster_map)]
+        if self._is_start_persisted:
             deadlines.append(self._reporter.next_deadline_ms())
         if self._has_peers:
-            deadlines.append(self._lease.next_deadline_ms())
-            if self._is_counted:
+            deadlines.append(self._lease_holder.next_deadline_ms())
+            if self._is_start_persisted:
                 deadlines.append(self._gossip.next_deadline_ms())
         deadlines.append(self._duties.next_deadline_ms(has_peers=self._has_peers))
         return min((each for each in deadlines if each is not None), default=None)
@@ -286,105 +292,111 @@ class Host:
         """Return the next step to execute, or None if there is none. At most one save is in flight at a
         time.
         """
-        return self._agenda.next_step(self.memory)
+        return self._steps.next_step(self.persistent_state)
 
     # Helpers
 
     def _handle(self, sender: HostId, message: object, now_ms: int) -> None:
         match message:
             case LeaseRequest():
-                may_grant = self._agreement.may_give_leases(now_ms=now_ms)
-                self._leases.handle_request(sender, message, self._newest, may_grant=may_grant, now_ms=now_ms)
-                self._versions.handle_follower(sender, message.version)
-                self._duties.greet(sender, message, self.cluster_map, now_ms=now_ms)
-            case LeaseAnswer():
-                self._lease.handle_answer(sender, message, self.cluster_map)
-            case Beat():
-                if self._coordinator.hear(message.ballot, now_ms=now_ms):
-                    self._outbox.send(sender, BeatAnswer(ballot=message.ballot, report=self._report(now_ms)))
+                may_grant = self._consensus.may_grant_leases(now_ms=now_ms)
+                self._lease_grantor.handle_request(
+                    sender, message, self._latest_map, may_grant=may_grant, now_ms=now_ms
+                )
+                self._distributor.handle_host_version(sender, message.version)
+                self._duties.handle_lease_request(sender, message, self.cluster_map, now_ms=now_ms)
+            case LeaseReply():
+                self._lease_holder.handle_reply(sender, message, self.cluster_map)
+            case Heartbeat():
+                if self._coordinator.handle_heartbeat(message.ballot, now_ms=now_ms):
+                    self._outbox.send(
+                        sender, HeartbeatReply(ballot=message.ballot, report=self._voter_report(now_ms))
+                    )
                 else:
-                    promised = self._agreement.voter.vote.promised
-                    self._outbox.send(sender, Outvoted(ballot=message.ballot, promised=promised))
-                self._versions.update(sender, message.version)
-            case BeatAnswer():
-                self._coordinator.hear_voter(sender, now_ms=now_ms)
+                    promised = self._consensus.acceptor.state.promised
+                    self._outbox.send(sender, Nack(ballot=message.ballot, promised=promised))
+                self._distributor.catch_up(sender, message.version)
+            case HeartbeatReply():
+                self._coordinator.handle_heartbeat_reply(sender, now_ms=now_ms)
                 self._duties.handle_report(sender, message.report)
-                self._duties.handle_answer(sender, now_ms=now_ms)
-            case Accept() | AcceptAmended():
-                self._accept(sender, message, now_ms)
+                self._duties.record_contact(sender, now_ms=now_ms)
+            case Accept() | AcceptDelta():
+                self._handle_accept(sender, message, now_ms)
             case Accepted():
                 self._duties.handle_report(sender, message.report)
-                self._agree(sender, message, now_ms)
+                self._handle_consensus_message(sender, message, now_ms)
             case HostReport():
                 if (controller := self._duties.controller) is not None:
                     number = controller.handle_report(sender, message)
-                    self._outbox.send(sender, HostReportHeard(number=number))
-            case HostReportHeard():
-                self._reporter.handle_heard(message.number)
+                    self._outbox.send(sender, HostReportAck(seq=number))
+            case HostReportAck():
+                self._reporter.handle_ack(message.seq)
             case NodeDirective() | ExportDirective():
-                self._agenda.add_directive(message)
-            case CharterNews():
-                self._follow(message.cluster_map)
-            case CharterAmended():
-                if (cluster_map := self._versions.amended(sender, message.amendment)) is not None:
-                    self._follow(cluster_map)
-            case CharterMissing():
-                self._versions.update(sender, message.version)
-            case News():
-                self._gossip.handle_news(sender, message)
-            case NewsDigest() if self._is_counted:
+                self._steps.add_directive(message)
+            case CommittedMap():
+                self._adopt_map(message.cluster_map)
+            case CommittedDelta():
+                if (cluster_map := self._distributor.handle_delta(sender, message.delta)) is not None:
+                    self._adopt_map(cluster_map)
+            case MapRequest():
+                self._distributor.catch_up(sender, message.version)
+            case GossipUpdate():
+                self._gossip.handle_update(sender, message)
+            case GossipDigest() if self._is_start_persisted:
                 self._gossip.handle_digest(sender, message)
-            case NewsVersions() if self._is_counted:
-                self._gossip.handle_versions(sender, message)
+            case GossipVersionVector() if self._is_start_persisted:
+                self._gossip.handle_version_vector(sender, message)
             case _ if isinstance(message, AgreementMessage):
-                self._agree(sender, message, now_ms)
+                self._handle_consensus_message(sender, message, now_ms)
 
     @property
-    def _newest(self) -> ClusterMap:
+    def _latest_map(self) -> ClusterMap:
         """The map that this host has accepted as a voter, or a later one that was committed without its
         vote.
         """
-        return max(self._agreement.voter.vote.accepted, self.cluster_map, key=lambda each: each.version)
+        return max(self._consensus.acceptor.state.accepted, self.cluster_map, key=lambda each: each.version)
 
-    def _agree(self, sender: HostId, message: AgreementMessage, now_ms: int) -> None:
-        self._agreement.handle_message(
-            sender, message, self.cluster_map, lambda: self._judge(now_ms), now_ms=now_ms
+    def _handle_consensus_message(self, sender: HostId, message: AgreementMessage, now_ms: int) -> None:
+        self._consensus.handle_message(
+            sender, message, self.cluster_map, lambda: self._compute_voter_report(now_ms), now_ms=now_ms
         )
 
-    def _accept(self, sender: HostId, message: Accept | AcceptAmended, now_ms: int) -> None:
-        had_lease = self.lease_until_ms is not None
-        self._agree(sender, message, now_ms)
-        if not had_lease and self.lease_until_ms is not None:
+    def _handle_accept(self, sender: HostId, message: Accept | AcceptDelta, now_ms: int) -> None:
+        needed_lease = self.lease_until_ms is not None
+        self._handle_consensus_message(sender, message, now_ms)
+        if not needed_lease and self.lease_until_ms is not None:
             # This host stops being the sole voter. Start its lease before the other voters learn of the
             # change.
-            self._lease.begin(now_ms=now_ms)
+            self._lease_holder.start_initial_lease(now_ms=now_ms)
 
-    def _report(self, now_ms: int) -> VoterReport:
+    def _voter_report(self, now_ms: int) -> VoterReport:
         """Return this host's voter report. It is empty for a non-voter, which receives no lease requests."""
         # Compute the report even if it is discarded: doing so records when the set of voters changed.
-        report = self._judge(now_ms)
-        votes = self.host_id in (*self.cluster_map.voters, *self._agreement.voter.vote.accepted.voters)
-        return report if votes else VoterReport()
+        report = self._compute_voter_report(now_ms)
+        is_voter = self.host_id in (*self.cluster_map.voters, *self._consensus.acceptor.state.accepted.voters)
+        return report if is_voter else VoterReport()
 
-    def _judge(self, now_ms: int) -> VoterReport:
-        return self._leases.report(
-            self._agreement.voter.vote.accepted, node_timeout_ms=self._rules.node_timeout_ms, now_ms=now_ms
+    def _compute_voter_report(self, now_ms: int) -> VoterReport:
+        return self._lease_grantor.report(
+            self._consensus.acceptor.state.accepted,
+            node_timeout_ms=self._rules.node_timeout_ms,
+            now_ms=now_ms,
         )
 
-    def _announce(self, cluster_map: ClusterMap) -> None:
+    def _on_commit(self, cluster_map: ClusterMap) -> None:
         """Adopt and broadcast a map version that this host has committed as the coordinator."""
-        self._follow(cluster_map)
-        self._versions.announce()
+        self._adopt_map(cluster_map)
+        self._distributor.broadcast()
 
-    def _follow(self, cluster_map: ClusterMap) -> None:
+    def _adopt_map(self, cluster_map: ClusterMap) -> None:
         if (
             cluster_map.version > self.cluster_map.version
             and cluster_map.cluster_id == self.cluster_map.cluster_id
         ):
             self.cluster_map = cluster_map
-            self._versions.enter(cluster_map)
+            self._distributor.record(cluster_map)
             self.nodes.handle_members(self._members())
-            if not cluster_map.has_majority({self.host_id}):
+            if not cluster_map.has_quorum({self.host_id}):
                 # Persist the committed map, or a restart could revert to an older version.
                 self._outbox.must_save = True
             if self._duties.controller is not None:
@@ -394,21 +406,21 @@ class Host:
         """Return the ids of this host's nodes."""
         return [each.node_id for each in self.cluster_map.members if each.host_id == self.host_id]
 
-    def _lead(self, now_ms: int) -> None:
-        report = self._judge(now_ms) if self._has_peers else None
-        self._duties.lead(self.cluster_map, report, now_ms=now_ms)
+    def _run_coordinator_duties(self, now_ms: int) -> None:
+        report = self._compute_voter_report(now_ms) if self._has_peers else None
+        self._duties.run_duties(self.cluster_map, report, now_ms=now_ms)
 
-    def _deliver_own(self, now_ms: int) -> None:
+    def _deliver_loopback(self, now_ms: int) -> None:
         """Deliver this host's messages to itself, until they produce no further ones."""
-        while own := self._outbox.take_own(self.host_id):
+        while own := self._outbox.take_loopback(self.host_id):
             for envelope in own:
                 self._handle(self.host_id, envelope.message, now_ms)
-            if self._coordinator.leads:
-                self._lead(now_ms)
+            if self._coordinator.is_leader:
+                self._run_coordinator_duties(now_ms)
 
-    def _notice_lateness(self, now_ms: int) -> None:
-        wanted_ms, self._wanted_wake_ms = self._wanted_wake_ms, None
-        if wanted_ms is not None and now_ms - wanted_ms >= LATE_MS:
-            late_ms = now_ms - wanted_ms
-            self._leases.excuse(late_ms, now_ms=now_ms)
-            self._coordinator.excuse(late_ms, now_ms=now_ms)
+    def _compensate_for_stall(self, now_ms: int) -> None:
+        expected_ms, self._expected_wake_ms = self._expected_wake_ms, None
+        if expected_ms is not None and now_ms - expected_ms >= STALL_THRESHOLD_MS:
+            stall_ms = now_ms - expected_ms
+            self._lease_grantor.compensate_for_stall(stall_ms, now_ms=now_ms)
+            self._coordinator.compensate_for_stall(stall_ms, now_ms=now_ms)

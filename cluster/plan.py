@@ -49,8 +49,8 @@ def assign_roles(node_count: int, replica_count: int) -> tuple[int | None, ...]:
     """
     if node_count < 1 or replica_count < 0:
         raise PlanError(f"a cluster cannot have {node_count} nodes with {replica_count} replicas each")
-    primary_count, rest = divmod(node_count, 1 + replica_count)
-    if rest or not primary_count:
+    primary_count, remainder = divmod(node_count, 1 + replica_count)
+    if remainder or not primary_count:
         nodes = "1 node" if node_count == 1 else f"{node_count} nodes"
         replicas = "1 replica" if replica_count == 1 else f"{replica_count} replicas"
         raise PlanError(

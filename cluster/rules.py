@@ -4,12 +4,12 @@ import attrs
 
 
 @attrs.frozen(kw_only=True)
-class Rules:
+class FailoverRules:
     """A host's durability and failover settings.
 
     Attributes:
         ack_replicas: The number of replicas that must acknowledge a write; 0 in eventual mode.
-        files_first: Every write is fsynced before its reply, so a primary's files can be ahead of its
+        fsync_always: Every write is fsynced before its reply, so a primary's files can be ahead of its
             replicas.
         node_timeout_ms: How long a process may be unresponsive before it is considered failed.
         min_replicas_kept: The number of replicas that a shard must keep when it donates one to an orphaned shard.
@@ -18,7 +18,7 @@ class Rules:
     """
 
     ack_replicas: int = 0
-    files_first: bool = False
+    fsync_always: bool = False
     node_timeout_ms: int
     min_replicas_kept: int = 1
     accepts_loss: bool = False

@@ -11,7 +11,7 @@ import attrs
 from attrs.validators import and_, ge, instance_of, lt
 
 SLOT_COUNT = 16_384
-_RUNS = re.compile("1+")
+_ONE_BITS = re.compile("1+")
 
 
 def key_slot(key: bytes) -> int:
@@ -72,7 +72,7 @@ def compress(slots: Iterable[int]) -> tuple[SlotRange, ...]:
     return tuple(ranges)
 
 
-def bits_of(ranges: Iterable[SlotRange]) -> int:
+def to_bitset(ranges: Iterable[SlotRange]) -> int:
     """Convert ranges to an integer bitset with one bit per slot, which makes set operations fast."""
     bits = 0
     for slots in ranges:
@@ -80,29 +80,29 @@ def bits_of(ranges: Iterable[SlotRange]) -> int:
     return bits
 
 
-def ranges_of(bits: int) -> tuple[SlotRange, ...]:
+def from_bitset(bits: int) -> tuple[SlotRange, ...]:
     """Convert a bitset to normalized ranges, as produced by :func:`compress`."""
     # Reverse the binary digits, so that a string index equals a slot number.
-    return tuple(SlotRange(run.start(), run.end() - 1) for run in _RUNS.finditer(f"{bits:b}"[::-1]))
+    return tuple(SlotRange(run.start(), run.end() - 1) for run in _ONE_BITS.finditer(f"{bits:b}"[::-1]))
 
 
-def normal(ranges: Iterable[SlotRange]) -> tuple[SlotRange, ...]:
+def normalize_ranges(ranges: Iterable[SlotRange]) -> tuple[SlotRange, ...]:
     """Return the same slots as normalized ranges: ascending, disjoint and not adjacent."""
-    return ranges_of(bits_of(ranges))
+    return from_bitset(to_bitset(ranges))
 
 
-def lowest_of(bits: int) -> int:
-    """Return the lowest slot in a non-empty bitset (see :func:`bits_of`)."""
+def lowest_slot(bits: int) -> int:
+    """Return the lowest slot in a non-empty bitset (see :func:`to_bitset`)."""
     return (bits & -bits).bit_length() - 1
 
 
 def bitmap(ranges: Iterable[SlotRange]) -> bytes:
     """Return a 2048-byte bitmap of the slots. Slot 0 is the least significant bit of the first byte."""
-    return bits_of(ranges).to_bytes(SLOT_COUNT // 8, "little")
+    return to_bitset(ranges).to_bytes(SLOT_COUNT // 8, "little")
 
 
 def are_within(ranges: Iterable[SlotRange], others: tuple[SlotRange, ...]) -> bool:
-    """Whether every slot of `ranges` is in `others`, which must be normalized (see :func:`are_normal`)."""
+    """Whether every slot of `ranges` is in `others`, which must be normalized (see :func:`are_normalized`)."""
     return all(
         any(outer.start <= inner.start and inner.end <= outer.end for outer in others) for inner in ranges
     )
@@ -115,7 +115,7 @@ def first_overlap(ranges: Iterable[SlotRange]) -> int | None:
     return next((right.start for left, right in pairwise(ordered) if right.start <= left.end), None)
 
 
-def are_normal(ranges: tuple[SlotRange, ...]) -> bool:
+def are_normalized(ranges: tuple[SlotRange, ...]) -> bool:
     """Whether the ranges are ascending, disjoint and not adjacent, as produced by :func:`compress`."""
     return all(left.end + 1 < right.start for left, right in pairwise(ranges))
 

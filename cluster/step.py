@@ -8,7 +8,7 @@ import attrs
 
 from pycluster.cluster.charter.charter import HostId, Incarnation
 from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.votes.memory import PersistentState
 from pycluster.cluster.votes.outbox import Envelope, Outbox
 
 
@@ -21,17 +21,17 @@ class Step:
         save: The state to persist, or None if nothing has to be saved.
         then_send: Messages that may be sent only after `save` is durable.
         directives: Directives for this host's nodes.
-        end: Hung local incarnations whose processes must be killed.
+        kill: Hung local incarnations whose processes must be killed.
     """
 
     send: tuple[Envelope, ...] = ()
-    save: Memory | None = None
+    save: PersistentState | None = None
     then_send: tuple[Envelope, ...] = ()
     directives: tuple[NodeDirective | ExportDirective, ...] = ()
-    end: tuple[Incarnation, ...] = ()
+    kill: tuple[Incarnation, ...] = ()
 
 
-class Agenda:
+class StepQueue:
     """Collects pending I/O and returns it as steps. At most one save is in flight at a time.
 
     Args:
@@ -42,37 +42,37 @@ class Agenda:
     def __init__(self, host_id: HostId, outbox: Outbox) -> None:
         self._host_id = host_id
         self._outbox = outbox
-        self._saving: list[Envelope] | None = None
+        self._loopback_after_save: list[Envelope] | None = None
         self._directives: list[NodeDirective | ExportDirective] = []
-        self._hanging: list[Incarnation] = []
+        self._to_kill: list[Incarnation] = []
 
     def add_directive(self, directive: NodeDirective | ExportDirective) -> None:
         """Queue a directive for a local incarnation."""
         self._directives.append(directive)
 
-    def end(self, incarnations: Iterable[Incarnation]) -> None:
+    def kill(self, incarnations: Iterable[Incarnation]) -> None:
         """Queue these incarnations to be killed."""
-        self._hanging += incarnations
+        self._to_kill += incarnations
 
-    def next_step(self, memory: Callable[[], Memory]) -> Step | None:
-        """Return the next step, or None if nothing is pending. `memory` is called only if a save is
+    def next_step(self, get_state: Callable[[], PersistentState]) -> Step | None:
+        """Return the next step, or None if nothing is pending. `get_state` is called only if a save is
         needed.
         """
-        send = tuple(self._outbox.take_free())
+        send = tuple(self._outbox.take_ready())
         directives, self._directives = tuple(self._directives), []
-        end, self._hanging = tuple(self._hanging), []
-        save: Memory | None = None
+        kill, self._to_kill = tuple(self._to_kill), []
+        save: PersistentState | None = None
         then_send: tuple[Envelope, ...] = ()
-        if self._outbox.must_save and self._saving is None:
-            bound = self._outbox.take_bound()
-            self._saving = [each for each in bound if each.to == self._host_id]
-            then_send = tuple(each for each in bound if each.to != self._host_id)
-            save = memory()
-        if save is None and not (send or directives or end):
+        if self._outbox.must_save and self._loopback_after_save is None:
+            after_save = self._outbox.take_after_save()
+            self._loopback_after_save = [each for each in after_save if each.to == self._host_id]
+            then_send = tuple(each for each in after_save if each.to != self._host_id)
+            save = get_state()
+        if save is None and not (send or directives or kill):
             return None
-        return Step(send=send, save=save, then_send=then_send, directives=directives, end=end)
+        return Step(send=send, save=save, then_send=then_send, directives=directives, kill=kill)
 
     def take_saved(self) -> list[Envelope]:
         """Mark the save as complete, and return this host's messages to itself that were waiting for it."""
-        own, self._saving = self._saving or [], None
-        return own
+        loopback, self._loopback_after_save = self._loopback_after_save or [], None
+        return loopback

@@ -10,10 +10,10 @@ import attrs
 from pycluster.cluster.slots import SLOT_COUNT, bitmap
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeRecord, OpenSlot, Role
 
-NOBODY = 0xFFFF
+NO_OWNER = 0xFFFF
 
-NOT_HEARD = "The cluster is down: this node has not received the cluster topology from its bus yet"
-UNDECIDED = "The cluster is down: no primary has been chosen for this shard yet"
+NO_VIEW_YET = "The cluster is down: this node has not received the cluster topology from its bus yet"
+NO_PRIMARY_YET = "The cluster is down: no primary has been chosen for this shard yet"
 NOT_COVERED = "The cluster is down"
 
 
@@ -47,22 +47,24 @@ class Topology:
     open_slots: tuple[tuple[int, int, bool], ...] = ()
 
 
-def vacant_reason(me: NodeRecord) -> str:
+def no_primary_reason(me: NodeRecord) -> str:
     """Return the CLUSTERDOWN message for a shard that has no primary."""
-    return f"The cluster is down: this shard is waiting for {me.waits_for}" if me.waits_for else UNDECIDED
+    return (
+        f"The cluster is down: this shard is waiting for {me.waits_for}" if me.waits_for else NO_PRIMARY_YET
+    )
 
 
-UNHEARD = Topology(
-    slot_owners=NOBODY.to_bytes(2, "little") * SLOT_COUNT,
+EMPTY_TOPOLOGY = Topology(
+    slot_owners=NO_OWNER.to_bytes(2, "little") * SLOT_COUNT,
     endpoints=(),
     mine=None,
     replica=False,
-    down_reason=NOT_HEARD,
+    down_reason=NO_VIEW_YET,
 )
 """The topology of a node that has not received a view yet. It owns no slots."""
 
 
-def topology_of(
+def build_topology(
     view: ClusterView,
     node_id: NodeId,
     *,
@@ -82,19 +84,21 @@ def topology_of(
         require_full_coverage: Whether an uncovered slot stops the whole cluster.
         endpoint_type: The kind of address used in redirects.
     """
-    owners = array("H", [NOBODY]) * SLOT_COUNT
-    for index, owner in enumerate(view.owners):
+    owners = array("H", [NO_OWNER]) * SLOT_COUNT
+    for index, owner in enumerate(view.slot_owners):
         for slots in owner.slots:
             owners[slots.start : slots.end + 1] = array("H", [index]) * len(slots)
     me = view.get(node_id)
     primary = None if me is None else view.primary_of(me)
-    others = {} if primary is None else _other_ends(view, primary)
-    named = {each.node_id: each for each in (*view.owners, *others.values())}
-    indexes = {each: index for index, each in enumerate(named)}
+    others = {} if primary is None else _migration_peers(view, primary)
+    endpoint_nodes = {each.node_id: each for each in (*view.slot_owners, *others.values())}
+    indexes = {each: index for index, each in enumerate(endpoint_nodes)}
     return Topology(
         slot_owners=_little_endian(owners),
-        endpoints=tuple((endpoint(each, endpoint_type), shown_port(each)) for each in named.values()),
-        mine=_index_held(view, me),
+        endpoints=tuple(
+            (endpoint(each, endpoint_type), advertised_port(each)) for each in endpoint_nodes.values()
+        ),
+        mine=_own_shard_index(view, me),
         replica=me is not None and me.role is Role.REPLICA,
         down_reason=_down_reason(view, require_full_coverage),
         importing=_importing(primary),
@@ -110,13 +114,13 @@ def _importing(primary: NodeRecord | None) -> bytes | None:
     return bitmap(slots for each in primary.imports for slots in each.slots)
 
 
-def _other_ends(view: ClusterView, primary: NodeRecord) -> dict[OpenSlot, NodeRecord]:
+def _migration_peers(view: ClusterView, primary: NodeRecord) -> dict[OpenSlot, NodeRecord]:
     """Return the current primary at the other end of each open slot. The node originally named may have been
     demoted.
     """
     found: dict[OpenSlot, NodeRecord] = {}
     for opened in primary.open_slots:
-        other = view.get(opened.other)
+        other = view.get(opened.peer_id)
         if other is not None and (other := view.primary_of(other)) is not None:
             found[opened] = other
     return found
@@ -126,19 +130,19 @@ def endpoint(record: NodeRecord, endpoint_type: EndpointType) -> str | None:
     """Return the host for client redirects, as described in :class:`Topology`; `?` for a missing hostname."""
     match endpoint_type:
         case EndpointType.IP:
-            return shown_ip(record)
+            return advertised_ip(record)
         case EndpointType.HOSTNAME:
             return record.announced.hostname or "?"
         case EndpointType.UNKNOWN:
             return None
 
 
-def shown_ip(record: NodeRecord) -> str:
+def advertised_ip(record: NodeRecord) -> str:
     """Return the IP address advertised to clients. Empty means the address that the client connected to."""
-    return record.announced.ip or _own_host(record)
+    return record.announced.ip or _bound_host(record)
 
 
-def shown_port(record: NodeRecord) -> int:
+def advertised_port(record: NodeRecord) -> int:
     """Return the port advertised to clients."""
     return record.announced.port or record.port
 
@@ -147,18 +151,18 @@ def reachable_host(record: NodeRecord) -> str:
     """Return the address at which a node is reached from its own host: loopback if it binds a wildcard
     address.
     """
-    return _own_host(record) or ("::1" if record.host == "::" else "127.0.0.1")
+    return _bound_host(record) or ("::1" if record.host == "::" else "127.0.0.1")
 
 
-def _own_host(record: NodeRecord) -> str:
+def _bound_host(record: NodeRecord) -> str:
     return "" if record.host in WILDCARD_HOSTS else record.host
 
 
-def _index_held(view: ClusterView, me: NodeRecord | None) -> int | None:
+def _own_shard_index(view: ClusterView, me: NodeRecord | None) -> int | None:
     primary = None if me is None else view.primary_of(me)
     if primary is None or not primary.slots:
         return None
-    return view.owners.index(primary)
+    return view.slot_owners.index(primary)
 
 
 def _down_reason(view: ClusterView, require_full_coverage: bool) -> str | None:

@@ -13,8 +13,8 @@ from typing import Any
 import attrs
 from attrs.validators import and_, ge, instance_of, le, lt
 
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, are_normal, first_overlap
-from pycluster.cluster.wire import LATER
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, are_normalized, first_overlap
+from pycluster.cluster.wire import LATER, wire_names
 from pycluster.runtime.bind import PORT_MAX
 
 COUNTER_MAX = 2**63 - 1
@@ -84,7 +84,7 @@ class LinkState(enum.Enum):
 
 
 @attrs.frozen(kw_only=True)
-class Announced:
+class AnnouncedAddress:
     """The address that a node advertises to clients, from its `cluster-announce-*` settings.
 
     An empty string or 0 means that the actual address is used.
@@ -95,42 +95,45 @@ class Announced:
     hostname: str = attrs.field(default="", validator=is_host)
 
 
-NOTHING_ANNOUNCED = Announced()
+NOTHING_ANNOUNCED = AnnouncedAddress()
 
 
+@wire_names(import_id="number", pause_version="since")
 @attrs.frozen(kw_only=True)
 class SlotImport:
     """An atomic slot migration into a shard. The slots belong to `source` until the import completes.
 
-    `number` is a unique id that is never reused. The source may be directed to pause writes to the slots for
-    map version `since`. It resumes when `since` advances or the import ends.
+    `import_id` is a unique id that is never reused. The source may be directed to pause writes to the slots for
+    map version `pause_version`. It resumes when `pause_version` advances or the import ends.
     """
 
-    number: int = attrs.field(validator=is_counter)
-    since: int = attrs.field(validator=is_counter)
+    import_id: int = attrs.field(validator=is_counter)
+    pause_version: int = attrs.field(validator=is_counter)
     source: ShardId = attrs.field(validator=is_hex_id)
     slots: tuple[SlotRange, ...] = attrs.field()
 
     @slots.validator
     def _check_slots(self, _attribute: object, slots: tuple[SlotRange, ...]) -> None:
-        if not slots or not are_normal(slots):
+        if not slots or not are_normalized(slots):
             raise ValueError(
-                f"slot ranges of import {self.number} are empty, overlap, are adjacent or are not sorted"
+                f"slot ranges of import {self.import_id} are empty, overlap, are adjacent or are not sorted"
             )
 
 
+@wire_names(peer_id="other")
 @attrs.frozen(kw_only=True)
 class OpenSlot:
     """A slot that a tool migrates key by key, set by `CLUSTER SETSLOT slot IMPORTING` or `MIGRATING`.
 
-    `other` is the source node if `is_import` is true, and the target node otherwise.
+    `peer_id` is the source node if `is_import` is true, and the target node otherwise.
     """
 
     slot: int = attrs.field(validator=and_(instance_of(int), ge(0), lt(SLOT_COUNT)))
-    other: NodeId = attrs.field(validator=is_hex_id)
+    peer_id: NodeId = attrs.field(validator=is_hex_id)
     is_import: bool
 
 
+@wire_names(is_in_sync="counts")
 @attrs.frozen(kw_only=True)
 class NodeRecord:
     """One node of the cluster, as it appears in the view.
@@ -139,12 +142,12 @@ class NodeRecord:
         host, port: The address for clients. If the host is empty or a wildcard address, clients are given the
         address that they connected to.
         bus_host, bus_port: The address for the buses of other hosts.
-        slots: Normalized ranges (see :func:`pycluster.cluster.slots.are_normal`); empty for a replica.
+        slots: Normalized ranges (see :func:`pycluster.cluster.slots.are_normalized`); empty for a replica.
         run_id: For a primary, the incarnation that may accept writes. For a replica, the current incarnation.
             None if there is none.
         changed_unix_ms: When the link state or health last changed; 0 if never.
         entry_version: The cluster map version that last changed the node's shard.
-        counts: The node is in its shard's in-sync set, and so can be promoted.
+        is_in_sync: The node is in its shard's in-sync set, and so can be promoted.
         waits_for: For a primary, what its shard is waiting for before it can accept writes; otherwise empty.
         plain_port: The port at which clients that are not cluster-aware reach the node's shard, which then
             has no slots. 0 for all other nodes.
@@ -166,15 +169,15 @@ class NodeRecord:
     run_id: str | None = attrs.field(default=None, validator=attrs.validators.optional(is_hex_id))
     changed_unix_ms: int = attrs.field(default=0, validator=is_counter)
     entry_version: int = attrs.field(default=0, validator=is_counter)
-    counts: bool = False
-    announced: Announced = attrs.field(default=NOTHING_ANNOUNCED, metadata={LATER: True})
+    is_in_sync: bool = False
+    announced: AnnouncedAddress = attrs.field(default=NOTHING_ANNOUNCED, metadata={LATER: True})
     waits_for: str = attrs.field(default="", validator=instance_of(str), metadata={LATER: True})
     plain_port: int = attrs.field(default=0, validator=is_port, metadata={LATER: True})
     imports: tuple[SlotImport, ...] = attrs.field(default=(), metadata={LATER: True})
     open_slots: tuple[OpenSlot, ...] = attrs.field(default=(), metadata={LATER: True})
 
     def __attrs_post_init__(self) -> None:
-        if not are_normal(self.slots):
+        if not are_normalized(self.slots):
             raise ValueError(f"slot ranges of node {self.node_id} overlap, are adjacent or are not sorted")
         if self.slots and self.role is Role.REPLICA:
             raise ValueError(f"replica {self.node_id} cannot own slots: only a primary can")
@@ -251,7 +254,7 @@ class ClusterView:
         return record
 
     @cached_property
-    def owners(self) -> tuple[NodeRecord, ...]:
+    def slot_owners(self) -> tuple[NodeRecord, ...]:
         """The primaries that own slots, sorted by their lowest slot."""
         return tuple(
             sorted((node for node in self.nodes if node.slots), key=lambda node: node.slots[0].start)
@@ -274,17 +277,17 @@ class ClusterView:
 
     def owner_of(self, slot: int) -> NodeRecord | None:
         """Return the primary that owns a slot, or None. Takes time linear in the number of ranges."""
-        return next((node for node in self.owners if any(slot in slots for slots in node.slots)), None)
+        return next((node for node in self.slot_owners if any(slot in slots for slots in node.slots)), None)
 
     @property
     def slots_assigned_count(self) -> int:
         """Number of slots that have an owner, at most 16384."""
-        return sum(node.slot_count for node in self.owners)
+        return sum(node.slot_count for node in self.slot_owners)
 
     @property
     def has_full_coverage(self) -> bool:
         """Whether every slot has an owner that is not FAIL."""
-        covered = sum(node.slot_count for node in self.owners if node.health is not Health.FAIL)
+        covered = sum(node.slot_count for node in self.slot_owners if node.health is not Health.FAIL)
         return covered == SLOT_COUNT
 
     def with_node(self, record: NodeRecord) -> "ClusterView":

@@ -44,7 +44,7 @@ class _MismatchError(Exception):
         super().__init__(text)
         self.text, self.path = text, ""
 
-    def step_out(self, part: str) -> None:
+    def prepend_path(self, part: str) -> None:
         """Prepend the name or index of the enclosing field to the path."""
         self.path = part + self.path
 
@@ -162,7 +162,7 @@ def _sequence(inner: Codec) -> Codec:
             for item in plain:
                 values.append(inner.decode(item))
         except _MismatchError as exc:
-            exc.step_out(f"[{len(values)}]")
+            exc.prepend_path(f"[{len(values)}]")
             raise
         return tuple(values)
 
@@ -196,11 +196,11 @@ def _record(kind: type[attrs.AttrsInstance]) -> Codec:
     attributes = {name: field.name for name, field in fields.items()}
     codecs = {name: codec_of(hints[field.name]) for name, field in fields.items()}
     required = {name for name, field in fields.items() if field.default is attrs.NOTHING}
-    later = {name: field.default for name, field in fields.items() if LATER in field.metadata}
+    omitted_defaults = {name: field.default for name, field in fields.items() if LATER in field.metadata}
 
     def encode(record: object) -> dict[str, Any]:
         plain = {name: codec.encode(getattr(record, attributes[name])) for name, codec in codecs.items()}
-        for name, default in later.items():
+        for name, default in omitted_defaults.items():
             if getattr(record, attributes[name]) == default:
                 del plain[name]
         return plain
@@ -225,7 +225,7 @@ def _record(kind: type[attrs.AttrsInstance]) -> Codec:
     return Codec(encode, decode)
 
 
-def _decode_items(plain: dict[str, Any], codecs: Mapping[str, Codec], place: str) -> dict[str, Any]:
+def _decode_items(plain: dict[str, Any], codecs: Mapping[str, Codec], path_format: str) -> dict[str, Any]:
     # Format the path only on an error. Formatting one for every item used to dominate the time to decode a
     # large view.
     values: dict[str, Any] = {}
@@ -234,6 +234,6 @@ def _decode_items(plain: dict[str, Any], codecs: Mapping[str, Codec], place: str
         for key, item in plain.items():
             values[key] = codecs[key].decode(item)
     except _MismatchError as exc:
-        exc.step_out(place.format(key))
+        exc.prepend_path(path_format.format(key))
         raise
     return values

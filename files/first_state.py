@@ -10,9 +10,9 @@ from pycluster.cluster.plan import PlanError, PlannedNode
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.votes.memory import (
     cluster_map_from_view,
-    first_memory,
     initial_cluster_map,
-    with_members_of,
+    initial_state,
+    with_planned_members,
 )
 from pycluster.files.state_file import StateFile, load
 from pycluster.files.state_format import memory_of
@@ -47,7 +47,7 @@ def create_state(
         cluster_map = attrs.evolve(
             cluster_map, shards=tuple(attrs.evolve(each, slots=()) for each in cluster_map.shards)
         )
-    StateFile(directory / STATE_NAME).save(first_memory(cluster_map, host_id))
+    StateFile(directory / STATE_NAME).save(initial_state(cluster_map, host_id))
 
 
 def add_members(directory: Path, nodes: Sequence[PlannedNode]) -> None:
@@ -62,15 +62,17 @@ def add_members(directory: Path, nodes: Sequence[PlannedNode]) -> None:
     """
     state_file, saved = load(directory / STATE_NAME)
     memory = memory_of(saved, clock.new_node_id)
-    cluster_map = with_members_of(memory.known, nodes, memory.host_id, new_id=clock.new_node_id)
-    if cluster_map is memory.known:
+    cluster_map = with_planned_members(memory.committed_map, nodes, memory.host_id, new_id=clock.new_node_id)
+    if cluster_map is memory.committed_map:
         return
-    if not cluster_map.has_majority({memory.host_id}):
+    if not cluster_map.has_quorum({memory.host_id}):
         raise PlanError(
             "cannot add nodes while the bus is stopped: the cluster has other voters, which must agree"
         )
     state_file.save(
-        attrs.evolve(memory, vote=attrs.evolve(memory.vote, accepted=cluster_map), cluster_map=None)
+        attrs.evolve(
+            memory, acceptor_state=attrs.evolve(memory.acceptor_state, accepted=cluster_map), cluster_map=None
+        )
     )
 
 
@@ -116,6 +118,6 @@ def rebuild_state(
         # The map version must not be below the settings version, or later changes would not be recognized as
         # newer.
         version = max(cluster_map.version, settings.version)
-        cluster_map = attrs.evolve(cluster_map, version=version, common=settings)
-    StateFile(directory / STATE_NAME).save(first_memory(cluster_map, host_id))
+        cluster_map = attrs.evolve(cluster_map, version=version, settings=settings)
+    StateFile(directory / STATE_NAME).save(initial_state(cluster_map, host_id))
     return newest.current_epoch

@@ -69,10 +69,10 @@ def passage(change: PrimaryChange, cluster_map: ClusterMap, **seen: object) -> P
     """Build the record of a primary change. `seen` supplies the fields that the controller does not know."""
     names = {member.node_id: member.name for member in cluster_map.members}
     shard = cluster_map.shards_by_id[change.shard_id]
-    before_id = "" if change.before is None else change.before.node_id
-    after_id = change.run.node_id
+    before_id = "" if change.old_primary is None else change.old_primary.node_id
+    after_id = change.new_primary.node_id
     fields: dict[str, object] = {
-        "slots": shard.title,
+        "slots": shard.display_name,
         "before": names.get(before_id),
         "after": names[after_id],
         "offsets": {cluster_map.names[node_id]: offset for node_id, offset in change.offsets.items()},

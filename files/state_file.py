@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.votes.memory import PersistentState
 from pycluster.files.state_format import (
     Saved,
     ViewState,
@@ -27,7 +27,7 @@ class StateFile:
         self._number = number
         self._area_bytes = area_bytes
 
-    def save(self, memory: Memory) -> None:
+    def save(self, memory: PersistentState) -> None:
         """Persist the state atomically: after a crash, the file holds the new or the previous state.
 
         Raises:
@@ -64,7 +64,7 @@ class StateFile:
         self._number, self._area_bytes, self._version = number, area_bytes, version
 
 
-def load(path: Path) -> tuple[StateFile, Memory | ViewState]:
+def load(path: Path) -> tuple[StateFile, PersistentState | ViewState]:
     """Read a state file. Return a `StateFile` for further saves, and the file's contents.
 
     Raises:

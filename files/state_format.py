@@ -18,7 +18,7 @@ bytes  area
 8      sequence number, big endian; higher is newer
 4      length of the body, big endian
 16     BLAKE2b of the preceding bytes and the body
-rest   the body: the fields of :class:`Memory` in CBOR
+rest   the body: the fields of :class:`PersistentState` in CBOR
 =====  =====================================================
 
 A file with cluster-wide settings has format version 3, so that releases that would drop the settings refuse
@@ -34,7 +34,7 @@ import cbor2
 from attrs.validators import instance_of
 
 from pycluster.cluster.view import ClusterView, is_counter
-from pycluster.cluster.votes.memory import Memory, cluster_map_from_view, first_memory
+from pycluster.cluster.votes.memory import PersistentState, cluster_map_from_view, initial_state
 from pycluster.cluster.wire import MessageError, from_plain, to_plain
 from pycluster.runtime.frames import FrameError, decode_body
 
@@ -67,20 +67,20 @@ class ViewState:
 class Saved:
     """The contents of a state file, with the layout information needed for the next save."""
 
-    memory: Memory
+    memory: PersistentState
     number: int
     area_bytes: int
     version: int = FORMAT_VERSION
 
 
-def memory_of(saved: Memory | ViewState, new_id: Callable[[], str]) -> Memory:
+def memory_of(saved: PersistentState | ViewState, new_id: Callable[[], str]) -> PersistentState:
     """Return the persistent state, converting it from format version 1 if needed with a host id from
     `new_id`.
     """
-    if isinstance(saved, Memory):
+    if isinstance(saved, PersistentState):
         return saved
     host_id = new_id()
-    return first_memory(cluster_map_from_view(saved.view, host_id), host_id, incarnation=saved.incarnation)
+    return initial_state(cluster_map_from_view(saved.view, host_id), host_id, incarnation=saved.incarnation)
 
 
 def area_bytes_for(body: bytes) -> int:
@@ -91,9 +91,9 @@ def area_bytes_for(body: bytes) -> int:
     return size
 
 
-def version_for(memory: Memory) -> int:
+def version_for(memory: PersistentState) -> int:
     """Return the format version needed to store this state."""
-    cluster_maps = (memory.vote.accepted, memory.cluster_map)
+    cluster_maps = (memory.acceptor_state.accepted, memory.cluster_map)
     has_settings = any(cluster_map is not None and cluster_map.has_settings for cluster_map in cluster_maps)
     return FORMAT_WITH_SETTINGS if has_settings else FORMAT_VERSION
 
@@ -104,7 +104,7 @@ def header(area_bytes: int, version: int = FORMAT_VERSION) -> bytes:
     return (prefix + _digest(prefix)).ljust(HEADER_BYTES, b"\0")
 
 
-def body_of(memory: Memory) -> bytes:
+def body_of(memory: PersistentState) -> bytes:
     """Encode the persistent state as CBOR."""
     return cbor2.dumps(to_plain(memory))
 
@@ -148,7 +148,7 @@ def parse(data: bytes) -> Saved | ViewState:
     if not whole:
         raise StateFileError("both copies of the state in the file are corrupt")
     number, body = max(whole)
-    return Saved(memory=_decode(Memory, body), number=number, area_bytes=area_bytes, version=version)
+    return Saved(memory=_decode(PersistentState, body), number=number, area_bytes=area_bytes, version=version)
 
 
 def _parse_area(data: bytes) -> tuple[int, bytes] | None:

@@ -7,7 +7,7 @@ from typing import Self
 import attrs
 
 from pycluster.client import Address
-from pycluster.cluster.slots import SlotRange, bits_of, ranges_of
+from pycluster.cluster.slots import SlotRange, from_bitset, to_bitset
 from pycluster.runtime.text import lines_of
 from pycluster.transfer.errors import SourceError
 
@@ -90,12 +90,12 @@ class Holding:
 
 def slots_text(slots: int) -> str:
     """Format a slot bitmap as ranges, such as ``0-99 200``."""
-    return " ".join(map(str, ranges_of(slots)))
+    return " ".join(map(str, from_bitset(slots)))
 
 
 def _owned(fields: Sequence[str]) -> int:
     found = filter(None, map(_OWNED.fullmatch, fields[8:]))
-    return bits_of([SlotRange(int(each[1]), int(each[2] or each[1])) for each in found])
+    return to_bitset([SlotRange(int(each[1]), int(each[2] or each[1])) for each in found])
 
 
 def _address(text: str, asked: Address) -> Address | None:

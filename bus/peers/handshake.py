@@ -53,7 +53,7 @@ class PeerIdentity:
 
     ``cluster_id`` is None until the host joins a cluster. ``incarnation`` increases with each bus start and
     ``token`` is random; together they distinguish two buses with the same host id. ``knows`` is the protocol
-    level (``MESSAGES_KNOWN``). ``version`` is the pycluster version, for display only. ``reads_hidden`` is
+    level (``MESSAGE_SET_REVISION``). ``version`` is the pycluster version, for display only. ``reads_hidden`` is
     true if the host can decrypt the output of :meth:`_Handshake.encrypt`.
     """
 

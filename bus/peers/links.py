@@ -17,11 +17,11 @@ from pycluster.bus.peers.tls import HostTls
 from pycluster.cluster.charter.charter import HostId
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.peers import (
-    MESSAGES_KNOWN,
+    MESSAGE_SET_REVISION,
     Accept,
-    AcceptAmended,
-    CharterAmended,
-    CharterNews,
+    AcceptDelta,
+    CommittedDelta,
+    CommittedMap,
 )
 from pycluster.cluster.votes.outbox import Envelope
 from pycluster.runtime import clock
@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 RECONNECT_FIRST_MS = 20
 RECONNECT_MAX_MS = 500
 
-BROADCAST_MESSAGES = Accept | AcceptAmended | CharterAmended | CharterNews
+BROADCAST_MESSAGES = Accept | AcceptDelta | CommittedDelta | CommittedMap
 """Messages broadcast unchanged to several hosts. Their encoding is cached because a large cluster map takes
 milliseconds to encode.
 """
@@ -84,8 +84,8 @@ class PeerLinks:
                 return
             self._links[envelope.to] = link = _Link()
             self._tasks.start_soon(self._maintain_link, envelope.to, link)
-        is_supported = link.protocol_level >= MESSAGES_KNOWN or envelope.otherwise is None
-        message = envelope.message if is_supported else envelope.otherwise
+        is_supported = link.protocol_level >= MESSAGE_SET_REVISION or envelope.fallback is None
+        message = envelope.message if is_supported else envelope.fallback
         link.queue.put(message, now_ms=clock.monotonic_ms())
         link.wakeup.set()
 

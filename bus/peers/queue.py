@@ -6,7 +6,7 @@ the newest message per subject and expires old ones, so an unreachable host does
 
 import attrs
 
-from pycluster.cluster.messages.peers import CharterAmended, News, NewsVersions
+from pycluster.cluster.messages.peers import CommittedDelta, GossipUpdate, GossipVersionVector
 from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
 
 STALE_MS = 1_000
@@ -52,12 +52,12 @@ def _coalescing_key(message: object) -> object:
     match message:
         case NodeDirective() | ExportDirective():
             return type(message), message.incarnation
-        case News():
+        case GossipUpdate():
             # Gossip updates are incremental, so none supersedes another.
-            return News, message.host_id, message.number
-        case CharterAmended():
-            return CharterAmended, message.amendment.version
-        case NewsVersions():
-            return NewsVersions, message.is_answer
+            return GossipUpdate, message.host_id, message.seq
+        case CommittedDelta():
+            return CommittedDelta, message.delta.version
+        case GossipVersionVector():
+            return GossipVersionVector, message.is_reply
         case _:
             return type(message)

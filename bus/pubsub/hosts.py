@@ -22,7 +22,7 @@ from pycluster.bus.pubsub.relay import RELAY_NAME, PubSubRelay
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
-from pycluster.cluster.messages.pubsub import FromBus, PeerBegins
+from pycluster.cluster.messages.pubsub import FromBus, PeerListingBegin
 from pycluster.cluster.pubsub.interest import PeerKind
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.wire import wire_names
@@ -221,7 +221,11 @@ class PubSubBridge:
                 raise MessageError(f"expected a subscription update, got {type(message).__name__}")
             # Check only the first message about a node: later ones may arrive after it has left the cluster
             # map.
-            shard = await self._shard_of(message.node_id, host_id) if isinstance(message, PeerBegins) else ""
+            shard = (
+                await self._shard_of(message.node_id, host_id)
+                if isinstance(message, PeerListingBegin)
+                else ""
+            )
             self._hub.handle_host_message(host_id, message, shard, RELAY_NAME)
 
     async def _shard_of(self, node_id: NodeId, host_id: HostId) -> str:

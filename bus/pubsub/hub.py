@@ -14,17 +14,17 @@ from pycluster.cluster.messages.pubsub import (
     FromBus,
     FromNode,
     NodeSubscriptions,
-    PeerBegins,
-    PeerComplete,
-    PeerGone,
+    PeerDisconnected,
+    PeerListingBegin,
+    PeerListingComplete,
     PeerSubscriptions,
+    SubscriptionBarrier,
+    SubscriptionBarrierAck,
     SubscriptionsBegin,
-    SubscriptionsCheck,
     SubscriptionsComplete,
-    SubscriptionsHeard,
 )
-from pycluster.cluster.pubsub.checks import SubscriptionChecks
-from pycluster.cluster.pubsub.interest import Interest, PeerKind, TooManyNamesError
+from pycluster.cluster.pubsub.checks import SubscriptionBarriers
+from pycluster.cluster.pubsub.interest import PeerKind, SubscriptionTable, TooManyNamesError
 from pycluster.cluster.view import NodeId
 from pycluster.runtime.frames import FrameError
 
@@ -54,7 +54,7 @@ class Frames(Protocol):
 
 
 class PubSubHub:
-    """Connects nodes and hosts to a shared :class:`Interest` and tracks which subscriptions each has
+    """Connects nodes and hosts to a shared :class:`SubscriptionTable` and tracks which subscriptions each has
     acknowledged.
 
     Args:
@@ -64,8 +64,8 @@ class PubSubHub:
     """
 
     def __init__(self, members: Iterable[NodeId], hosts: Iterable[HostId] = ()) -> None:
-        self._interest = Interest()
-        self._checks = SubscriptionChecks(members, hosts)
+        self._interest = SubscriptionTable()
+        self._checks = SubscriptionBarriers(members, hosts)
         self._connections: dict[NodeId | HostId, _Connection] = {}
         self._remote_nodes: dict[HostId, set[NodeId]] = {}
         """The known nodes of each remote host."""
@@ -89,10 +89,10 @@ class PubSubHub:
             case SubscriptionsComplete():
                 self._interest.handle_complete(node_id)
                 self._wake(self._connections)
-            case SubscriptionsCheck(number=number):
-                self._wake(self._checks.handle_check(node_id, number))
-            case SubscriptionsHeard(number=number):
-                self._wake(self._checks.handle_heard(node_id, number))
+            case SubscriptionBarrier(number=number):
+                self._wake(self._checks.handle_barrier(node_id, number))
+            case SubscriptionBarrierAck(number=number):
+                self._wake(self._checks.handle_ack(node_id, number))
 
     def handle_host_message(self, host_id: HostId, message: FromBus, shard: str, link: str) -> None:
         """Handle another host's message about its nodes. Raises `MessageError` if it is out of order.
@@ -105,14 +105,14 @@ class PubSubHub:
         """
         nodes = self._remote_nodes.setdefault(host_id, set())
         match message:
-            case SubscriptionsCheck(number=number):
-                self._wake(self._checks.handle_check(host_id, number))
-            case SubscriptionsHeard(number=number):
-                self._wake(self._checks.handle_heard(host_id, number))
-            case PeerBegins(node_id=node_id):
+            case SubscriptionBarrier(number=number):
+                self._wake(self._checks.handle_barrier(host_id, number))
+            case SubscriptionBarrierAck(number=number):
+                self._wake(self._checks.handle_ack(host_id, number))
+            case PeerListingBegin(node_id=node_id):
                 if node_id not in nodes:
                     nodes.add(node_id)
-                    self._interest.handle_connected(node_id, shard, PeerKind.ELSEWHERE)
+                    self._interest.handle_connected(node_id, shard, PeerKind.REMOTE_NODE)
                 self._interest.handle_begin(node_id, SubscriptionsBegin(link=link))
             case message if message.node_id not in nodes:
                 raise MessageError(
@@ -122,9 +122,9 @@ class PubSubHub:
                 with suppress(TooManyNamesError):
                     subscriptions = NodeSubscriptions(topic=topic, added=added, removed=removed)
                     self._interest.handle_subscriptions(node_id, subscriptions)
-            case PeerComplete(node_id=node_id):
+            case PeerListingComplete(node_id=node_id):
                 self._interest.handle_complete(node_id)
-            case PeerGone(node_id=node_id):
+            case PeerDisconnected(node_id=node_id):
                 nodes.remove(node_id)
                 self._interest.handle_lost(node_id)
         self._has_garbage.set()
@@ -132,7 +132,7 @@ class PubSubHub:
 
     def handle_host_lost(self, host_id: HostId) -> None:
         """Drop the subscriptions of a host's nodes after the connection to that host is lost."""
-        self._checks.forget_checks(host_id)
+        self._checks.drop_barriers(host_id)
         for node_id in self._remote_nodes.pop(host_id, ()):
             self._interest.handle_lost(node_id)
         self._has_garbage.set()
@@ -148,7 +148,7 @@ class PubSubHub:
         node_id: NodeId | HostId,
         shard: str,
         welcomed: trio.Event,
-        kind: PeerKind = PeerKind.HERE,
+        kind: PeerKind = PeerKind.LOCAL_NODE,
     ) -> None:
         """Send a node the other nodes' subscriptions, until cancelled. A remote host gets only those of local
         nodes.
@@ -182,31 +182,31 @@ class PubSubHub:
         async with trio.open_nursery() as tasks:
             tasks.start_soon(self._collect_garbage)
             await trio.sleep(RECONNECT_GRACE_MS / 1_000)
-            self._wake(self._checks.expect_nobody())
+            self._wake(self._checks.stop_expecting())
 
     async def _collect_garbage(self) -> None:
         """Incrementally free the subscriptions of disconnected nodes."""
         while True:
             await self._has_garbage.wait()
             self._has_garbage = trio.Event()
-            while self._interest.drop_some():
+            while self._interest.free_incrementally():
                 await trio.lowlevel.checkpoint()
 
     async def _send_pending(self, frames: Frames, node_id: NodeId) -> bool:
         """Send a node its pending updates. Return False if there were none."""
-        if (ack := self._checks.take_answer(node_id)) is not None:
-            await frames.send(encode(SubscriptionsHeard(number=ack)))
+        if (ack := self._checks.take_ack(node_id)) is not None:
+            await frames.send(encode(SubscriptionBarrierAck(number=ack)))
         # Take the check and the changes together. Changes that arrive during the sends are covered by a later
         # check.
-        listed = self._interest.next_listed(node_id)
-        check = self._checks.take_question(node_id) if listed is None else None
+        listed = self._interest.next_listing_frame(node_id)
+        check = self._checks.take_barrier(node_id) if listed is None else None
         changes = self._interest.take_changes(node_id)
         if listed is not None:
             await frames.send_encoded(listed)
         for change in changes:
             await frames.send_encoded(change)
         if check is not None:
-            await frames.send(encode(SubscriptionsCheck(number=check)))
+            await frames.send(encode(SubscriptionBarrier(number=check)))
         return bool(ack is not None or listed or changes or check is not None)
 
     def _handle_disconnect(self, node_id: NodeId) -> None:
@@ -219,5 +219,5 @@ class PubSubHub:
         for node_id in node_ids:
             if (connection := self._connections.get(node_id)) is not None:
                 connection.wakeup.set()
-                if self._interest.is_behind(node_id):
+                if self._interest.is_backlogged(node_id):
                     connection.scope.cancel()

@@ -10,7 +10,7 @@ from pycluster.bus.requests.request_handler import Request, RequestHandler, Sess
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.messages.local import UnknownMessageError, decode, encode
-from pycluster.cluster.messages.requests import RequestEnded
+from pycluster.cluster.messages.requests import RequestDone
 from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.limited_log import LimitedLog
 
@@ -48,7 +48,7 @@ class SessionManager:
             except UnknownMessageError as exc:
                 self._limited_log.warning("ignored a message from a newer version: %s", exc)
                 if type(number := exc.fields.get("number")) is int and number >= 0:
-                    await frames.send(encode(RequestEnded(number=number, problem=UNSUPPORTED_REQUEST)))
+                    await frames.send(encode(RequestDone(request_id=number, problem=UNSUPPORTED_REQUEST)))
         return None
 
     def open_local(self, send_reply: SendReply) -> AbstractContextManager[Session]:

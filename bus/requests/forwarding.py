@@ -12,17 +12,17 @@ from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, NO_QUORUM
 from pycluster.cluster.charter.charter import HostId, Incarnation
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
-from pycluster.cluster.messages.members import MemberRequest, MembersChanged
-from pycluster.cluster.messages.requests import CancelTransfer, RequestEnded
+from pycluster.cluster.messages.members import MembershipReply, MembershipRequest
+from pycluster.cluster.messages.requests import CancelTransfer, RequestDone
 from pycluster.cluster.messages.runs import MoveRequest, SwitchoverReply, SwitchoverRequest
 from pycluster.cluster.wire import wire_names
 from pycluster.runtime.frames import FrameError
 
-CoordinatorRequest = Request | MemberRequest | SwitchoverRequest | MoveRequest
+CoordinatorRequest = Request | MembershipRequest | SwitchoverRequest | MoveRequest
 """Requests that only the coordinator can handle."""
 Connect = Callable[[HostId], Awaitable[PeerStream]]
 """Connects to another host."""
-FinalReply = RequestEnded | MembersChanged | SwitchoverReply
+FinalReply = RequestDone | MembershipReply | SwitchoverReply
 """The final reply to a forwarded request."""
 
 
@@ -70,12 +70,12 @@ class RequestForwarder:
 
     def try_forward(self, message: object) -> bool:
         """Forward `message` if another host must handle it, and return whether it was forwarded."""
-        if self._connect is None or self._host.leads or not isinstance(message, CoordinatorRequest):
+        if self._connect is None or self._host.is_coordinator or not isinstance(message, CoordinatorRequest):
             return False
         if not self._knows_coordinator() and self._host.host_id in self._host.cluster_map.voters:
             # This host is a voter and may become the coordinator shortly.
             return False
-        number = getattr(message, "number", 0)
+        number = getattr(message, "request_id", 0)
         if isinstance(message, CancelTransfer):
             if (scope := self._scopes.get(number)) is not None:
                 scope.cancel()
@@ -131,8 +131,8 @@ class RequestForwarder:
 
 
 def _error_reply(message: CoordinatorRequest, number: int, problem: str) -> FinalReply:
-    if isinstance(message, MemberRequest):
-        return MembersChanged(problem=problem)
+    if isinstance(message, MembershipRequest):
+        return MembershipReply(problem=problem)
     if isinstance(message, SwitchoverRequest | MoveRequest):
-        return SwitchoverReply(number=number, problem=problem)
-    return RequestEnded(number=number, problem=problem)
+        return SwitchoverReply(request_id=number, problem=problem)
+    return RequestDone(request_id=number, problem=problem)

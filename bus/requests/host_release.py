@@ -3,7 +3,7 @@
 import trio
 
 from pycluster.bus.runner.runner import HostRunner
-from pycluster.cluster.charter.changes import Change, ChangeVoter, amend
+from pycluster.cluster.charter.changes import Change, ChangeVoter, apply_changes
 from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.charter.host_changes import RemoveHost
 from pycluster.runtime import clock
@@ -20,11 +20,11 @@ async def remove_host(runner: HostRunner, host_id: HostId) -> str:
     if host is None:
         return ""
     removal = RemoveHost(host_id=host_id)
-    if not host.is_out:
+    if not host.is_fenced:
         return _rejection_reason(runner.host.cluster_map, removal)
     with trio.move_on_after(REMOVAL_TIMEOUT_S):
         if host_id in runner.host.cluster_map.voters:
-            await _propose_until_committed(runner, ChangeVoter(host_id=host_id, votes=False))
+            await _propose_until_committed(runner, ChangeVoter(host_id=host_id, is_voter=False))
         await _propose_until_committed(runner, removal)
         return ""
     return _rejection_reason(runner.host.cluster_map, removal) or runner.commit_error
@@ -43,7 +43,7 @@ async def _propose_once(runner: HostRunner, change: Change, *, after: int) -> in
     """
     await runner.wait_until(
         lambda: (
-            runner.host.leads
+            runner.host.is_coordinator
             and runner.host.cluster_map.version > after
             and not _rejection_reason(runner.host.cluster_map, change)
         )
@@ -52,11 +52,11 @@ async def _propose_once(runner: HostRunner, change: Change, *, after: int) -> in
     with runner.events() as host:
         proposal = host.propose(change, now_ms=clock.boottime_ms())
     if proposal is not None:
-        await runner.wait_until(lambda: proposal.is_over)
-    return None if proposal is not None and proposal.counts else version
+        await runner.wait_until(lambda: proposal.is_done)
+    return None if proposal is not None and proposal.is_committed else version
 
 
 def _rejection_reason(cluster_map: ClusterMap, change: Change) -> str:
     """Return the reason that `change` would be rejected, or an empty string if it is valid."""
-    _, refused = amend(cluster_map, [change])
+    _, refused = apply_changes(cluster_map, [change])
     return refused[0][1] if refused else ""

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from pycluster.cluster.messages.questions import HostRestart
+from pycluster.cluster.messages.questions import RestartStatus
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.runtime.text import lines_of
 
@@ -45,7 +45,7 @@ class RestartRecord:
         new.replace(self._path)
 
 
-def read_restart_progress(directory: Path) -> HostRestart | None:
+def read_restart_progress(directory: Path) -> RestartStatus | None:
     """Return the progress of the last remotely requested restart, or None if there was none."""
     try:
         fields = json.loads((directory / RECORD_NAME).read_text())
@@ -57,8 +57,8 @@ def read_restart_progress(directory: Path) -> HostRestart | None:
         output = (directory / OUTPUT_NAME).read_bytes()[-OUTPUT_BYTES_MAX:].decode(errors="replace")
         last = next((line for line in reversed(lines_of(output)) if line.strip()), "the process was killed")
         problem = f"the restart process exited early: {last}"
-    return HostRestart(
-        lines=tuple(fields["lines"]), is_over=fields["is_over"] or not is_alive, problem=problem
+    return RestartStatus(
+        lines=tuple(fields["lines"]), is_done=fields["is_over"] or not is_alive, problem=problem
     )
 
 
@@ -78,12 +78,12 @@ class HostRestarter:
         )
         self._process: subprocess.Popen[bytes] | None = None
 
-    def begin(self) -> HostRestart:
+    def begin(self) -> RestartStatus:
         """Restart all of this host's processes, or return the progress of a restart that is already
         running.
         """
         current = read_restart_progress(self._directory)
-        if current is not None and not current.is_over:
+        if current is not None and not current.is_done:
             return current
         with (self._directory / OUTPUT_NAME).open("wb") as output:
             self._process = subprocess.Popen(
@@ -97,12 +97,12 @@ class HostRestarter:
         identity = ProcessIdentity.of(self._process.pid)
         if identity is not None:
             RestartRecord(self._directory, identity).write()
-        return HostRestart()
+        return RestartStatus()
 
-    def state(self) -> HostRestart:
+    def state(self) -> RestartStatus:
         """Return the progress of the restart."""
         if self._process is not None:
             # Reap the process if it has exited.
             self._process.poll()
-        not_requested = HostRestart(problem="no restart has been requested", is_over=True)
+        not_requested = RestartStatus(problem="no restart has been requested", is_done=True)
         return read_restart_progress(self._directory) or not_requested

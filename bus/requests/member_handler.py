@@ -6,12 +6,12 @@ from collections.abc import Callable, Collection, Sequence
 import trio
 
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
-from pycluster.cluster.charter.changes import Change, amend
+from pycluster.cluster.charter.changes import Change, apply_changes
 from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.charter.member_changes import RemoveShard
-from pycluster.cluster.messages.members import AdmitNodes, ReleaseNodes
+from pycluster.cluster.messages.members import AddNodesRequest, RemoveNodesRequest
 from pycluster.cluster.view import NodeId, ShardId
-from pycluster.cluster.votes.memory import joining
+from pycluster.cluster.votes.memory import add_member_changes
 from pycluster.runtime import clock
 
 FORGOTTEN_MAX = 1_000
@@ -24,14 +24,14 @@ class MemberHandler:
         self._runner = runner
         self._forgotten: deque[NodeId] = deque(maxlen=FORGOTTEN_MAX)
 
-    async def add_nodes(self, request: AdmitNodes, host_id: HostId) -> str:
+    async def add_nodes(self, request: AddNodesRequest, host_id: HostId) -> str:
         """Add a host's nodes to the cluster."""
         wanted = {planned.node_id for planned in request.nodes}
         cluster_map = self._runner.host.cluster_map
-        changes = joining(cluster_map, request.nodes, host_id, new_id=clock.new_node_id)
+        changes = add_member_changes(cluster_map, request.nodes, host_id, new_id=clock.new_node_id)
         return await self._commit(changes, lambda cluster_map: wanted <= cluster_map.members_by_id.keys())
 
-    async def remove_nodes(self, request: ReleaseNodes) -> str:
+    async def remove_nodes(self, request: RemoveNodesRequest) -> str:
         """Remove nodes: first the replicas of shards that remain, then entire shards."""
         cluster_map = self._runner.host.cluster_map
         leaving = {node_id: shard for node_id in request.nodes if (shard := cluster_map.shard_of(node_id))}
@@ -67,7 +67,7 @@ class MemberHandler:
                 target_shard = _smallest_shard(self._runner.host.cluster_map)
                 if replica.node_id != node_id and (problem := await self.move(replica.node_id, target_shard)):
                     return problem
-        problem = await self.remove_nodes(ReleaseNodes(nodes=(node_id,)))
+        problem = await self.remove_nodes(RemoveNodesRequest(nodes=(node_id,)))
         if not problem:
             self._forgotten.append(node_id)
         return problem
@@ -80,12 +80,12 @@ class MemberHandler:
             move = host.begin_move(node_id, shard_id, now_ms=clock.boottime_ms())
         if move is None:
             return self._runner.commit_error
-        await self._runner.wait_until(lambda: move.is_over)
+        await self._runner.wait_until(lambda: move.is_done)
         return move.problem
 
     async def _commit(self, changes: Sequence[Change], is_done: Callable[[ClusterMap], bool]) -> str:
         """Propose changes and wait until they are committed."""
-        _, refused = amend(self._runner.host.cluster_map, changes)
+        _, refused = apply_changes(self._runner.host.cluster_map, changes)
         if refused:
             return refused[0][1]
         if changes and await self._runner.wait_until_coordinator():

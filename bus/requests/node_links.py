@@ -15,15 +15,15 @@ from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
 from pycluster.cluster.care.health import HelloRefusedError
 from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.charter.common_settings import ClusterSettings
-from pycluster.cluster.messages.local import HelloRefused, MessageError, NodeHello, NodeStatus, encode
+from pycluster.cluster.messages.local import HelloRefused, MessageError, NodeHello, NodeStats, encode
 from pycluster.cluster.messages.pubsub import FromNode
-from pycluster.cluster.messages.requests import RequestEnded
+from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.runs import (
-    EndsInOrder,
+    CleanShutdown,
     ExportDirective,
     MoveRequest,
-    NodeData,
     NodeDirective,
+    ReplicationStateUpdate,
     SwitchoverRequest,
 )
 from pycluster.cluster.view import ClusterView, NodeId
@@ -44,7 +44,7 @@ class NodeLink:
         self.scope = scope
         self.directives: dict[type, NodeDirective | ExportDirective] = {}
         """The latest directive of each type. A new directive replaces the previous one."""
-        self.replies: deque[RequestEnded] = deque()
+        self.replies: deque[RequestDone] = deque()
         """Pending replies. Each is sent after the view that reflects the result of its request."""
 
 
@@ -146,7 +146,7 @@ class NodeLinks:
 
     async def _receive_from_node(self, frames: FrameStream, link: NodeLink, tasks: trio.Nursery) -> None:
         async def send_reply(message: object) -> None:
-            if isinstance(message, RequestEnded):
+            if isinstance(message, RequestDone):
                 # Another host may have committed the change. Wait for that map version, so that the node sees
                 # the change before the reply.
                 with trio.move_on_after(COMMIT_TIMEOUT_S):
@@ -168,19 +168,19 @@ class NodeLinks:
         self, frames: FrameStream, incarnation: Incarnation, message: object, tasks: trio.Nursery
     ) -> None:
         match message:
-            case NodeData(data=data):
+            case ReplicationStateUpdate(data=data):
                 with self._runner.events() as host:
                     host.nodes.handle_data(incarnation, data)
-            case EndsInOrder() as message:
+            case CleanShutdown() as message:
                 with self._runner.events() as host:
-                    host.nodes.handle_order(incarnation, message)
+                    host.nodes.handle_clean_shutdown(incarnation, message)
             case SwitchoverRequest() as message:
                 tasks.start_soon(handle_switchover, self._runner, frames, incarnation, message)
             case MoveRequest() as message:
                 tasks.start_soon(move, self._runner, frames, incarnation, message)
-            case NodeStatus() as message:
+            case NodeStats() as message:
                 # A node that has left the cluster keeps reporting until its process exits.
-                if (life := self._runner.host.nodes.lives.get(incarnation.node_id)) is not None:
+                if (life := self._runner.host.nodes.node_states.get(incarnation.node_id)) is not None:
                     life.status = message
             case NodeHello(node_id=node_id) as hello if node_id == incarnation.node_id:
                 self._handle_hello(incarnation, hello)
@@ -198,11 +198,11 @@ class NodeLinks:
         while True:
             # Send users first: after a view, the node may receive data that revoked passwords must not
             # unlock.
-            if (cluster_map := self._runner.host.cluster_map).common is not sent_settings:
+            if (cluster_map := self._runner.host.cluster_map).settings is not sent_settings:
                 update = self._validated_changes.user_update(
                     sent_settings, cluster_map, link.incarnation.node_id, now_ms=clock.boottime_ms()
                 )
-                sent_settings = cluster_map.common
+                sent_settings = cluster_map.settings
                 if update is not None:
                     await frames.send(encode(update))
                     continue
@@ -216,7 +216,9 @@ class NodeLinks:
                     has_more or self._runner.may_send_view(link.incarnation.node_id)
                 )
             if is_due:
-                await frames.send_encoded(published.welcome if sent is None else published.since(sent))
+                await frames.send_encoded(
+                    published.welcome_frames if sent is None else published.update_frame_since(sent)
+                )
                 sent = published.view
                 welcomed.set()
                 if sent.get(link.incarnation.node_id) is None:
@@ -232,10 +234,10 @@ class NodeLinks:
 
 def _open_heartbeat_page(hello: NodeHello) -> LifePage | None:
     """Open a node's heartbeat page. Without it, the bus can detect a stopped process but not a hung one."""
-    if hello.life_page is None:
+    if hello.heartbeat_page_fd is None:
         return None
     try:
-        return LifePage(hello.pid, hello.life_page)
+        return LifePage(hello.pid, hello.heartbeat_page_fd)
     except OSError as exc:
         log.warning("cannot read the heartbeat page of process %d: %s", hello.pid, exc)
         return None

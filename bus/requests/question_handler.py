@@ -15,14 +15,14 @@ from pycluster.bus.requests.user_news import ValidatedChanges
 from pycluster.cluster.charter.charter import HostId
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.questions import (
-    HistoryAnswer,
-    HistoryQuestion,
-    HostQuestion,
-    HostRestart,
+    HistoryReply,
+    HistoryRequest,
+    HostRequest,
     RestartHost,
-    RestartQuestion,
+    RestartStatus,
+    RestartStatusRequest,
 )
-from pycluster.cluster.messages.settings import SettingsAnswer, SettingsQuestion, TrySettings
+from pycluster.cluster.messages.settings import SettingsReply, SettingsRequest, ValidateSettings
 from pycluster.files.history import HISTORY_NAME, last_lines, newest_lines
 from pycluster.files.restarts import RESTARTS_NAME
 from pycluster.runtime import clock
@@ -54,21 +54,21 @@ class HostQueryHandler:
         self.validated_changes = ValidatedChanges()
 
     async def handle(
-        self, query: HostQuestion, connect: Callable[[HostId], Awaitable[PeerStream]] | None
+        self, query: HostRequest, connect: Callable[[HostId], Awaitable[PeerStream]] | None
     ) -> object:
         """Return the reply from the host that the query is addressed to.
 
         ``connect`` connects to another host. If it is None, the query is not forwarded.
         """
         if query.host_id == self._host_id:
-            if isinstance(query, TrySettings):
+            if isinstance(query, ValidateSettings):
                 self.validated_changes.record(query.change, now_ms=clock.boottime_ms())
-            if isinstance(query, SettingsQuestion):
+            if isinstance(query, SettingsRequest):
                 can_query_supervisor = self._has_supervisor
                 return (
                     await query_supervisor_settings(self._directory, query)
                     if can_query_supervisor
-                    else SettingsAnswer()
+                    else SettingsReply()
                 )
             return await trio.to_thread.run_sync(self._handle_locally, query)
         if connect is None:
@@ -86,28 +86,28 @@ class HostQueryHandler:
             return _error_reply(query, "the request timed out", is_silent=True)
 
     def _handle_locally(
-        self, query: HistoryQuestion | RestartHost | RestartQuestion
-    ) -> HistoryAnswer | HostRestart:
+        self, query: HistoryRequest | RestartHost | RestartStatusRequest
+    ) -> HistoryReply | RestartStatus:
         """Handle a query addressed to this host. Blocks."""
         match query:
-            case HistoryQuestion(bytes_max=bytes_max, with_restarts=with_restarts):
+            case HistoryRequest(bytes_max=bytes_max, with_restarts=with_restarts):
                 bytes_max = min(bytes_max, HISTORY_BYTES_MAX)
                 lines = newest_lines(self._directory / HISTORY_NAME, bytes_max)
                 if with_restarts:
                     lines += last_lines(self._directory / RESTARTS_NAME, bytes_max)
-                return HistoryAnswer(lines=tuple(lines))
+                return HistoryReply(lines=tuple(lines))
             case RestartHost():
                 log.info("restarting this host at the request of another host")
                 return self._restarter.begin()
-            case RestartQuestion():
+            case RestartStatusRequest():
                 return self._restarter.state()
 
 
 def _error_reply(
-    query: HostQuestion, problem: str, *, is_silent: bool = False
-) -> HistoryAnswer | HostRestart | SettingsAnswer:
-    if isinstance(query, SettingsQuestion):
-        return SettingsAnswer(problem=problem, is_silent=is_silent)
-    if isinstance(query, HistoryQuestion):
-        return HistoryAnswer(problem=problem)
-    return HostRestart(problem=problem)
+    query: HostRequest, problem: str, *, is_silent: bool = False
+) -> HistoryReply | RestartStatus | SettingsReply:
+    if isinstance(query, SettingsRequest):
+        return SettingsReply(problem=problem, is_unreachable=is_silent)
+    if isinstance(query, HistoryRequest):
+        return HistoryReply(problem=problem)
+    return RestartStatus(problem=problem)

@@ -8,19 +8,19 @@ import trio
 from pycluster.bus.requests.member_handler import MemberHandler
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
 from pycluster.cluster.care.migration import Migration
-from pycluster.cluster.charter.changes import Together
+from pycluster.cluster.charter.changes import AtomicChanges
 from pycluster.cluster.messages.local import MessageError
 from pycluster.cluster.messages.requests import (
     CancelTransfer,
     ChangeSlots,
     ForgetNode,
     JoinShard,
-    RequestEnded,
+    RequestDone,
     TransferProgress,
     TransferSlots,
     TransferState,
 )
-from pycluster.cluster.messages.settings import ChangeCommon
+from pycluster.cluster.messages.settings import ChangeSettingsRequest
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -30,7 +30,7 @@ REQUESTS_MAX = 1_000
 
 PROGRESS_INTERVAL_S = 0.1
 
-RequestWithReply = ChangeSlots | ChangeCommon | JoinShard | ForgetNode | TransferSlots
+RequestWithReply = ChangeSlots | ChangeSettingsRequest | JoinShard | ForgetNode | TransferSlots
 Request = RequestWithReply | CancelTransfer
 
 
@@ -79,14 +79,14 @@ class Session:
     def handle(self, request: Request) -> None:
         """Start a request. Raises `MessageError` if its number is a duplicate or too many are pending."""
         if isinstance(request, CancelTransfer):
-            for each in self._transfers.get(request.number, ()):
+            for each in self._transfers.get(request.request_id, ()):
                 each.cancel()
             return
-        if request.number in self._scopes or len(self._scopes) >= REQUESTS_MAX:
+        if request.request_id in self._scopes or len(self._scopes) >= REQUESTS_MAX:
             raise MessageError(
-                f"request {request.number} is a duplicate or exceeds the limit of pending requests"
+                f"request {request.request_id} is a duplicate or exceeds the limit of pending requests"
             )
-        self._scopes[request.number] = scope = trio.CancelScope()
+        self._scopes[request.request_id] = scope = trio.CancelScope()
         self._tasks.start_soon(self._serve, request, scope)
 
     def close(self) -> None:
@@ -98,30 +98,30 @@ class Session:
         with scope:
             try:
                 match request:
-                    case ChangeSlots() | ChangeCommon() | JoinShard():
+                    case ChangeSlots() | ChangeSettingsRequest() | JoinShard():
                         problem = await self._change(request)
                     case ForgetNode():
                         problem = await self._members.forget(request.node_id)
                     case TransferSlots():
                         problem = await self._transfer(request)
                 version = self._runner.host.cluster_map.version
-                await self._send(RequestEnded(number=request.number, problem=problem, version=version))
+                await self._send(RequestDone(request_id=request.request_id, problem=problem, version=version))
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 # The requester has disconnected. The receiving task also detects that and closes this
                 # session.
                 pass
             finally:
-                del self._scopes[request.number]
+                del self._scopes[request.request_id]
 
-    async def _change(self, request: ChangeSlots | ChangeCommon | JoinShard) -> str:
+    async def _change(self, request: ChangeSlots | ChangeSettingsRequest | JoinShard) -> str:
         if not await self._runner.wait_until_coordinator():
             return self._runner.commit_error
         with self._runner.events() as host:
-            proposal = host.propose(Together(request.changes), now_ms=clock.boottime_ms())
+            proposal = host.propose(AtomicChanges(request.changes), now_ms=clock.boottime_ms())
         if proposal is not None:
             with trio.move_on_after(COMMIT_TIMEOUT_S):
-                await self._runner.wait_until(lambda: proposal.is_over)
-        return self._runner.commit_error if proposal is None or not proposal.is_over else proposal.problem
+                await self._runner.wait_until(lambda: proposal.is_done)
+        return self._runner.commit_error if proposal is None or not proposal.is_done else proposal.problem
 
     async def _transfer(self, request: TransferSlots) -> str:
         if not await self._runner.wait_until_coordinator():
@@ -129,18 +129,18 @@ class Session:
         with self._runner.events() as host:
             started = [host.begin_migration(each, now_ms=clock.boottime_ms()) for each in request.transfers]
         transfers = tuple(each for each in started if each is not None)
-        self._transfers[request.number] = transfers
+        self._transfers[request.request_id] = transfers
         try:
-            while not all(each.is_over for each in transfers):
-                await self._send(_progress(request.number, transfers))
+            while not all(each.is_done for each in transfers):
+                await self._send(_progress(request.request_id, transfers))
                 with trio.move_on_after(PROGRESS_INTERVAL_S):
-                    await self._runner.wait_until(lambda: all(each.is_over for each in transfers))
+                    await self._runner.wait_until(lambda: all(each.is_done for each in transfers))
             # Wait for the view broadcast: after this reply, a client may query any node about the migrated
             # slots.
             await self._runner.wait_for_broadcast()
-            await self._send(_progress(request.number, transfers))
+            await self._send(_progress(request.request_id, transfers))
         finally:
-            del self._transfers[request.number]
+            del self._transfers[request.request_id]
             for each in transfers:
                 each.cancel()
         for each in transfers:
@@ -150,7 +150,7 @@ class Session:
 
 
 def _progress(number: int, transfers: tuple[Migration, ...]) -> TransferProgress:
-    return TransferProgress(number=number, states=tuple(map(_state, transfers)))
+    return TransferProgress(request_id=number, states=tuple(map(_state, transfers)))
 
 
 def _state(migration: Migration) -> TransferState:
@@ -158,6 +158,6 @@ def _state(migration: Migration) -> TransferState:
     return TransferState(
         keys_total=0 if report is None else report.keys_total,
         keys_sent=0 if report is None else report.keys_sent,
-        has_moved=migration.have_moved,
+        has_moved=migration.has_succeeded,
         problem=migration.problem,
     )

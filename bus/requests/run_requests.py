@@ -6,7 +6,7 @@ import trio
 
 from pycluster.bus.pubsub.hub import Frames
 from pycluster.bus.runner.runner import HostRunner
-from pycluster.cluster.care.handover import Outcome
+from pycluster.cluster.care.handover import SwitchoverOutcome
 from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.runs import MoveRequest, SwitchoverReply, SwitchoverRequest
@@ -25,36 +25,43 @@ async def handle_switchover(
     with runner.events() as host:
         switchover = host.begin_handover(
             shard.shard_id,
-            incarnation.node_id if request.to_me else None,
+            incarnation.node_id if request.promote_self else None,
             is_forced=request.is_forced,
             now_ms=clock.boottime_ms(),
         )
     if switchover is not None:
         await runner.wait_until(lambda: switchover.outcome is not None)
         problem = (
-            "" if switchover.outcome is Outcome.DONE else str(switchover.outcome and switchover.outcome.value)
+            ""
+            if switchover.outcome is SwitchoverOutcome.DONE
+            else str(switchover.outcome and switchover.outcome.value)
         )
         shard = runner.host.cluster_map.shard_of(incarnation.node_id)
-        if not problem and request.to_me and shard is not None and shard.primary_id != incarnation.node_id:
+        if (
+            not problem
+            and request.promote_self
+            and shard is not None
+            and shard.primary_id != incarnation.node_id
+        ):
             # This request joined a switchover that was already in progress.
             problem = "another replica was promoted"
-    await _reply(frames, request.number, problem)
+    await _reply(frames, request.request_id, problem)
 
 
 async def move(runner: HostRunner, frames: Frames, incarnation: Incarnation, request: MoveRequest) -> None:
     """Move a replica to another shard and send the result."""
     problem, cluster_map = "no such shard", runner.host.cluster_map
     shard_exists = request.shard_id in cluster_map.shards_by_id
-    if shard_exists is not request.begins and incarnation.node_id in cluster_map.members_by_id:
+    if shard_exists is not request.creates_shard and incarnation.node_id in cluster_map.members_by_id:
         problem = "the bus has just started"
         with runner.events() as host:
             move = host.begin_move(incarnation.node_id, request.shard_id, now_ms=clock.boottime_ms())
         if move is not None:
-            await runner.wait_until(lambda: move.is_over)
+            await runner.wait_until(lambda: move.is_done)
             problem = move.problem
-    await _reply(frames, request.number, problem)
+    await _reply(frames, request.request_id, problem)
 
 
 async def _reply(frames: Frames, number: int, problem: str) -> None:
     with suppress(trio.BrokenResourceError):
-        await frames.send(encode(SwitchoverReply(number=number, problem=problem)))
+        await frames.send(encode(SwitchoverReply(request_id=number, problem=problem)))

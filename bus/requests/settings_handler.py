@@ -11,7 +11,12 @@ from pycluster.bus.pubsub.hub import Frames
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.charter.common_settings import ClusterSettings
 from pycluster.cluster.messages.local import encode
-from pycluster.cluster.messages.settings import SettingsAnswer, SettingsNews, SettingsQuestion, TrySettings
+from pycluster.cluster.messages.settings import (
+    SettingsReply,
+    SettingsRequest,
+    SettingsUpdate,
+    ValidateSettings,
+)
 from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.supervisor_request import RefusedError, ask
 
@@ -30,25 +35,25 @@ async def stream_settings(runner: HostRunner, frames: FrameStream) -> None:
 async def _send_updates(runner: HostRunner, frames: Frames) -> None:
     with suppress(trio.BrokenResourceError):
         while True:
-            sent = runner.host.cluster_map.common
-            await frames.send(encode(SettingsNews(common=sent)))
+            sent = runner.host.cluster_map.settings
+            await frames.send(encode(SettingsUpdate(settings=sent)))
             await runner.wait_until(partial(_settings_changed, runner, sent))
 
 
 def _settings_changed(runner: HostRunner, sent: ClusterSettings) -> bool:
-    return runner.host.cluster_map.common != sent
+    return runner.host.cluster_map.settings != sent
 
 
-async def query_supervisor_settings(directory: Path, query: SettingsQuestion) -> SettingsAnswer:
+async def query_supervisor_settings(directory: Path, query: SettingsRequest) -> SettingsReply:
     """Forward a settings query to this host's supervisor, which manages the nodes."""
-    if isinstance(query, TrySettings):
+    if isinstance(query, ValidateSettings):
         request = {"t": "TrySettings", **attrs.asdict(query.change)}
     else:
-        request = {"t": "AwaitSettings", "since": query.since}
+        request = {"t": "AwaitSettings", "since": query.base_version}
     try:
         reply = await ask(directory, request)
     except RefusedError as exc:
         is_older = "unknown request" in str(exc)
-        is_failure = isinstance(query, TrySettings) and not exc.is_input
-        return SettingsAnswer(problem=OLDER_SUPERVISOR if is_older else str(exc), is_failure=is_failure)
-    return SettingsAnswer(problem=str(reply.get("problem", "")), is_failure=bool(reply.get("is_refused")))
+        is_failure = isinstance(query, ValidateSettings) and not exc.is_input
+        return SettingsReply(problem=OLDER_SUPERVISOR if is_older else str(exc), is_failure=is_failure)
+    return SettingsReply(problem=str(reply.get("problem", "")), is_failure=bool(reply.get("is_refused")))

@@ -4,7 +4,7 @@ from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.charter.common_settings import ClusterSetting, ClusterSettings
 from pycluster.cluster.charter.setting_changes import ChangeSettings
-from pycluster.cluster.messages.settings import UserNews
+from pycluster.cluster.messages.settings import UsersUpdate
 from pycluster.cluster.view import NodeId
 from pycluster.runtime.user_lines import COMMON_USER
 
@@ -26,13 +26,13 @@ class ValidatedChanges:
 
     def user_update(
         self, sent_settings: ClusterSettings | None, cluster_map: ClusterMap, node_id: NodeId, *, now_ms: int
-    ) -> UserNews | None:
+    ) -> UsersUpdate | None:
         """Return the update for a node that last received the settings ``sent_settings``, or None if no user has
         changed.
 
         ``sent_settings`` is None if the node has not received any settings yet.
         """
-        users = _users_in(cluster_map.common)
+        users = _users_in(cluster_map.settings)
         before = set() if sent_settings is None else set(_users_in(sent_settings))
         changed = {each.name: each.value for each in users if each not in before}
         if not changed:
@@ -43,9 +43,9 @@ class ValidatedChanges:
             and changed.items() <= change.given.items()
             for validated_ms, change in self._validated
         )
-        return UserNews(
+        return UsersUpdate(
             users=users,
-            is_late=not is_expected,
+            missed_change=not is_expected,
             has_fenced_replica=_has_peer_on_fenced_host(cluster_map, node_id),
         )
 
@@ -55,7 +55,7 @@ def _has_peer_on_fenced_host(cluster_map: ClusterMap, node_id: NodeId) -> bool:
     return member is not None and any(
         each.shard_id == member.shard_id
         and each.host_id != member.host_id
-        and cluster_map.hosts_by_id[each.host_id].is_out
+        and cluster_map.hosts_by_id[each.host_id].is_fenced
         for each in cluster_map.members
     )
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from pathlib import Path
 
-from pycluster.cluster.care.health import NodeLife
+from pycluster.cluster.care.health import LocalNodeState
 from pycluster.cluster.charter.charter import ClusterMap, Incarnation
 from pycluster.cluster.view import Health, NodeId
 from pycluster.files.history import HistoryFile
@@ -22,7 +22,7 @@ class HangLog:
         """Record that the bus killed a hung node at `unix_ms`."""
         self._append(node_id, cluster_map, KILLED, unix_ms)
 
-    def record_spared(self, lives: Iterable[NodeLife], cluster_map: ClusterMap) -> None:
+    def record_spared(self, lives: Iterable[LocalNodeState], cluster_map: ClusterMap) -> None:
         """Record the hung nodes that were left running or have resumed since the previous call."""
         for life in lives:
             if life.is_spared and life.node_id not in self._spared:

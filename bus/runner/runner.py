@@ -13,15 +13,20 @@ import trio
 from pycluster.bus.runner.hang_log import HangLog
 from pycluster.bus.runner.shared_lease import SharedLease
 from pycluster.bus.runner.watched import ProcessExit, WatchedProcess
-from pycluster.cluster.care.charter_view import Records, view_of
-from pycluster.cluster.care.health import LOOKS_PER_TIMEOUT
+from pycluster.cluster.care.charter_view import RecordCache, build_view
+from pycluster.cluster.care.health import CHECKS_PER_TIMEOUT
 from pycluster.cluster.care.shard_care import PrimaryChange
 from pycluster.cluster.charter.charter import ClusterMap, Incarnation
-from pycluster.cluster.host import NUMBERS_PER_INCARNATION, Host
-from pycluster.cluster.messages.published import Published, changes, handed_over_in, moved_between
+from pycluster.cluster.host import SEQS_PER_INCARNATION, Host
+from pycluster.cluster.messages.published import (
+    PublishedView,
+    changed_nodes,
+    migration_participants,
+    switchover_participants,
+)
 from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
 from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, ShardId
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.votes.memory import PersistentState
 from pycluster.cluster.votes.outbox import Envelope
 from pycluster.files.history import HistoryFile, passage
 from pycluster.files.life_page import LifePage
@@ -79,7 +84,7 @@ class HostRunner:
         self._hangs = HangLog(history.path.parent)
         self._processes: dict[Incarnation, WatchedProcess] = {}
         self._exits: dict[NodeId, ProcessExit] = {}
-        self._unsaved: Memory | None = None
+        self._unsaved: PersistentState | None = None
         self._send_after_save: tuple[Envelope, ...] = ()
         self._save_requested = trio.Event()
         self._disk_error = ""
@@ -88,12 +93,12 @@ class HostRunner:
         self._waits: dict[ShardId, str] = {}
         self._view_inputs: tuple[ClusterMap, int, dict[ShardId, str]] = (
             host.cluster_map,
-            host.lives_changes,
+            host.node_state_change_count,
             {},
         )
-        version = host.incarnation * NUMBERS_PER_INCARNATION
-        self._records: Records = {}
-        self.published = Published(self._view(version))
+        version = host.incarnation * SEQS_PER_INCARNATION
+        self._records: RecordCache = {}
+        self.published = PublishedView(self._view(version))
         self.newly_published = trio.Event()
         self._priority_nodes: frozenset[NodeId] = frozenset()
 
@@ -139,8 +144,8 @@ class HostRunner:
     async def wait_until_coordinator(self) -> bool:
         """Return whether this host is the coordinator, waiting up to `COMMIT_TIMEOUT_S` for it to be elected."""
         with trio.move_on_after(COMMIT_TIMEOUT_S):
-            await self.wait_until(lambda: self.host.leads)
-        return self.host.leads
+            await self.wait_until(lambda: self.host.is_coordinator)
+        return self.host.is_coordinator
 
     def wake_links(self) -> None:
         """Wake the tasks that send to nodes."""
@@ -161,13 +166,13 @@ class HostRunner:
         await self.wait_until(lambda: not self._priority_nodes)
 
     def _choose_priority_nodes(self, changed: Sequence[tuple[NodeRecord | None, NodeRecord]]) -> None:
-        if priority_nodes := moved_between(changed):
+        if priority_nodes := migration_participants(changed):
             self._tasks.start_soon(
                 self._broadcast_after_redirect,
                 priority_nodes,
                 partial(self._exports_finished, priority_nodes),
             )
-        elif priority_nodes := handed_over_in(changed, self.published.view):
+        elif priority_nodes := switchover_participants(changed, self.published.view):
             # Another shard may be switching over concurrently. Nodes do not report when their clients have
             # been redirected, so rely on the timeout.
             priority_nodes |= self._priority_nodes
@@ -177,7 +182,7 @@ class HostRunner:
         self._priority_nodes = priority_nodes
 
     def _exports_finished(self, priority_nodes: frozenset[NodeId]) -> bool:
-        lives = self.host.nodes.lives
+        lives = self.host.nodes.node_states
         data = (lives[node_id].data for node_id in priority_nodes if node_id in lives)
         return all(each is None or each.export is None for each in data)
 
@@ -214,7 +219,7 @@ class HostRunner:
                     "%s exited while executing %s", self._name(incarnation), heartbeat.command.upper()
                 )
             with self.events() as host:
-                host.nodes.handle_ended(
+                host.nodes.handle_exited(
                     incarnation, watched.final_offsets(incarnation), unix_ms=clock.unix_ms()
                 )
         finally:
@@ -225,10 +230,10 @@ class HostRunner:
         """Record a change of primary in the history, with the time of its first write if one occurs soon."""
         committed_ms, unix_ms = clock.boottime_ms() - change.began_ms, clock.unix_ms()
         cluster_map = self.host.cluster_map
-        end = self._exits.get(change.before.node_id) if change.before is not None else None
-        if end is None or end.incarnation != change.before:
+        end = self._exits.get(change.old_primary.node_id) if change.old_primary is not None else None
+        if end is None or end.incarnation != change.old_primary:
             end = None
-        offset = change.offsets.get(change.run.node_id)
+        offset = change.offsets.get(change.new_primary.node_id)
         lost = (
             None
             if end is None or end.heartbeat is None or offset is None
@@ -256,7 +261,7 @@ class HostRunner:
         """Return the time from the start of a change to the new primary's first write, or None if there is no
         write within a second.
         """
-        watched = self._processes.get(change.run)
+        watched = self._processes.get(change.new_primary)
         initial = None if watched is None else watched.read_heartbeat()
         end_ms = clock.boottime_ms() + FIRST_WRITE_TIMEOUT_MS
         while watched is not None and initial is not None and clock.boottime_ms() < end_ms:
@@ -272,7 +277,7 @@ class HostRunner:
                 self.send(envelope)
             for directive in step.directives:
                 self._send_directive(directive)
-            for incarnation in step.end:
+            for incarnation in step.kill:
                 self._kill_hung(incarnation)
             if step.save is not None:
                 self._unsaved, self._send_after_save = step.save, step.then_send
@@ -334,10 +339,10 @@ class HostRunner:
         """Periodically check the nodes' liveness. The check is passive, so idle nodes are not woken up."""
         previously_waiting: Container[ShardId] = ()
         while True:
-            await trio.sleep(self._node_timeout_ms / LOOKS_PER_TIMEOUT / 1_000)
+            await trio.sleep(self._node_timeout_ms / CHECKS_PER_TIMEOUT / 1_000)
             responsive = {run.node_id for run, watched in self._processes.items() if watched.is_responsive()}
             with self.events() as host:
-                host.look_at_nodes(responsive, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
+                host.check_nodes(responsive, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
                 # Report only waits that span two checks, so that a normal failover is never shown as an
                 # outage.
                 waits = host.waits
@@ -345,12 +350,12 @@ class HostRunner:
                     shard_id: text for shard_id, text in waits.items() if shard_id in previously_waiting
                 }
                 previously_waiting = waits.keys()
-            self._hangs.record_spared(self.host.nodes.lives.values(), self.host.cluster_map)
+            self._hangs.record_spared(self.host.nodes.node_states.values(), self.host.cluster_map)
 
     def _view(self, version: int) -> ClusterView:
-        return view_of(
+        return build_view(
             self.host.cluster_map,
-            self.host.lives,
+            self.host.node_states,
             version=version,
             waits=self._waits,
             records=self._records,
@@ -363,17 +368,17 @@ class HostRunner:
             self._waits = {
                 shard_id: text for shard_id, text in self.host.waits.items() if shard_id in self._waits
             }
-        view_inputs = (self.host.cluster_map, self.host.lives_changes, self._waits)
+        view_inputs = (self.host.cluster_map, self.host.node_state_change_count, self._waits)
         if view_inputs[0] is self._view_inputs[0] and view_inputs[1:] == self._view_inputs[1:]:
             return
         self._view_inputs = view_inputs
         before = self.published.view
         view = self._view(before.version + 1)
-        changed = changes(before, view)
+        changed = changed_nodes(before, view)
         if not changed and view.current_epoch == before.current_epoch:
             return
         _log_changes(changed, self.host.cluster_map.names)
-        self.published = Published(view)
+        self.published = PublishedView(view)
         self._choose_priority_nodes(changed)
         self.wake_links()
 
@@ -386,14 +391,16 @@ def primary_change_reason(change: PrimaryChange, end: ProcessExit | None, cluste
         return "handed over"
     if change.is_partitioned:
         return "unreachable"
-    if change.before is None:
+    if change.old_primary is None:
         return "started"
-    if change.is_start:
-        return "started" if change.before.node_id == change.run.node_id else "stopped"
+    if change.is_cold_start:
+        return "started" if change.old_primary.node_id == change.new_primary.node_id else "stopped"
     if end is not None:
         return "hung" if end.is_hung else "exited"
-    before = cluster_map.members_by_id.get(change.before.node_id)
-    return "not heard" if before is not None and cluster_map.hosts_by_id[before.host_id].is_out else "exited"
+    before = cluster_map.members_by_id.get(change.old_primary.node_id)
+    return (
+        "not heard" if before is not None and cluster_map.hosts_by_id[before.host_id].is_fenced else "exited"
+    )
 
 
 def _log_changes(

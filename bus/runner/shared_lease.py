@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime
 
-from pycluster.cluster.care.deposed import Deposed
+from pycluster.cluster.care.deposed import DeposedPrimaries
 from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
 from pycluster.cluster.host import Host
 from pycluster.files.lease_page import LeasePage
@@ -23,7 +23,7 @@ class SharedLease:
         self._until_ms: int | None = 0
         self._regained_ms: int | None = None
         """When the regained lease that is still withheld from the nodes was first seen."""
-        self._deposed = Deposed()
+        self._deposed = DeposedPrimaries()
         self._message_inputs: tuple[ClusterMap, bool] | None = None
 
     @property
@@ -34,7 +34,7 @@ class SharedLease:
     def update(self, host: Host, *, now_ms: int, unix_ms: int) -> None:
         """Write any changes to the page. Must be called before sending messages that depend on them."""
         until_ms = host.lease_until_ms
-        has_deposed = self._deposed.are_any(host) and until_ms is not None
+        has_deposed = self._deposed.has_any(host) and until_ms is not None
         if until_ms != self._until_ms and not has_deposed and self._may_publish(until_ms, now_ms):
             self._until_ms = until_ms
             self._page.write(until_ms)

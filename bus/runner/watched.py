@@ -5,8 +5,8 @@ from collections import deque
 import attrs
 
 from pycluster.cluster.charter.charter import Incarnation
-from pycluster.cluster.copies import COUNTS_WITHIN_MS
-from pycluster.cluster.messages.runs import RunEnd
+from pycluster.cluster.copies import MAX_REPLICA_LAG_MS
+from pycluster.cluster.messages.runs import FinalPosition
 from pycluster.files.life_page import LifePage, Signs
 from pycluster.runtime import clock
 from pycluster.runtime.processes import ProcessIdentity
@@ -30,12 +30,12 @@ class OffsetHistory:
     def record(self, offset: int, *, now_ms: int) -> None:
         """Record the current offset and drop samples that are too old to be needed."""
         self._samples.append((now_ms, offset))
-        while len(self._samples) > 1 and now_ms - self._samples[1][0] >= COUNTS_WITHIN_MS:
+        while len(self._samples) > 1 and now_ms - self._samples[1][0] >= MAX_REPLICA_LAG_MS:
             self._samples.popleft()
 
     @property
     def in_sync_offset(self) -> int:
-        """The offset ``COUNTS_WITHIN_MS`` ago, or at the last check before then."""
+        """The offset ``MAX_REPLICA_LAG_MS`` ago, or at the last check before then."""
         return self._samples[0][1] if self._samples else 0
 
 
@@ -73,14 +73,16 @@ class WatchedProcess:
         """Return the latest heartbeat. It remains readable after the process exits, until :meth:`close`."""
         return None if self.page is None else self.page.read()
 
-    def final_offsets(self, incarnation: Incarnation) -> RunEnd | None:
+    def final_offsets(self, incarnation: Incarnation) -> FinalPosition | None:
         """Return the final replication offset. The process must have exited and must belong to `incarnation`."""
         heartbeat = self.read_heartbeat()
         if heartbeat is None:
             return None
         self._offsets.record(heartbeat.stream_end, now_ms=clock.boottime_ms())
-        return RunEnd(
-            incarnation=incarnation, offset=heartbeat.stream_end, counted_offset=self._offsets.in_sync_offset
+        return FinalPosition(
+            incarnation=incarnation,
+            offset=heartbeat.stream_end,
+            up_to_date_offset=self._offsets.in_sync_offset,
         )
 
     def close(self) -> None:

@@ -11,10 +11,10 @@ import attrs
 
 from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.charter.charter import Incarnation, MemberRecord, ShardRecord
-from pycluster.cluster.messages.runs import IncarnationReport, RunData
-from pycluster.cluster.rules import Rules
+from pycluster.cluster.messages.runs import IncarnationReport, ReplicationState
+from pycluster.cluster.rules import FailoverRules
 
-FILE_SLACK_MS = 2_000
+FILE_TIME_TOLERANCE_MS = 2_000
 """Files whose write times differ by no more than this are treated as equally recent, because processes that
 stop together write their files at about the same time.
 """
@@ -25,15 +25,15 @@ class Candidates:
     """The positions that the nodes of a shard without a primary have reported so far.
 
     Attributes:
-        shown: Incarnations that no longer receive data from the old primary, with their replication state.
-        unasked: Incarnations that have not yet confirmed the fence and reported their final offset.
-        whole: The subset of `shown` that can be promoted at once without losing more than the mode allows.
+        reported: Incarnations that no longer receive data from the old primary, with their replication state.
+        pending: Incarnations that have not yet confirmed the fence and reported their final offset.
+        eligible: The subset of `reported` that can be promoted at once without losing more than the mode allows.
         barred: Replicas that `cluster-replica-no-failover` excludes from automatic promotion.
     """
 
-    shown: Mapping[Incarnation, RunData]
-    unasked: tuple[IncarnationReport, ...]
-    whole: frozenset[Incarnation]
+    reported: Mapping[Incarnation, ReplicationState]
+    pending: tuple[IncarnationReport, ...]
+    eligible: frozenset[Incarnation]
     barred: frozenset[Incarnation] = frozenset()
 
     def best(self, shard: ShardRecord) -> Incarnation:
@@ -42,144 +42,170 @@ class Candidates:
         The groups are eligible candidates that accept writes, all eligible candidates, and all candidates. At
         least one candidate must not be barred.
         """
-        whole = self.whole - self.barred
-        able = [incarnation for incarnation in whole if not self.shown[incarnation].refuses]
+        eligible = self.eligible - self.barred
+        writable = [incarnation for incarnation in eligible if not self.reported[incarnation].write_error]
         # On a tie, prefer the previous primary's node.
-        those = able or whole or self.shown.keys() - self.barred
+        pool = writable or eligible or self.reported.keys() - self.barred
         candidates = sorted(
-            those, key=lambda incarnation: (incarnation.node_id != shard.primary_id, incarnation)
+            pool, key=lambda incarnation: (incarnation.node_id != shard.primary_id, incarnation)
         )
         best = candidates[0]
         for incarnation in candidates[1:]:
-            if has_more(self.shown[incarnation], self.shown[best]):
+            if is_ahead(self.reported[incarnation], self.reported[best]):
                 best = incarnation
         return best
 
-    def beside(self, best: Incarnation, rules: Rules) -> tuple[Incarnation, ...]:
+    def initial_in_sync_set(self, best: Incarnation, rules: FailoverRules) -> tuple[Incarnation, ...]:
         """Return the initial in-sync set for the case that `best` is promoted."""
-        most = self.shown[best]
+        best_state = self.reported[best]
         # In acknowledged mode, a replica that lacks acknowledged writes must catch up before it joins the
         # set.
         return tuple(
             incarnation
-            for incarnation, data in self.shown.items()
+            for incarnation, data in self.reported.items()
             if incarnation != best
-            and data.history == most.history
-            and (data.offset == most.offset or (not rules.ack_replicas and incarnation in self.whole))
+            and data.replication_id == best_state.replication_id
+            and (
+                data.offset == best_state.offset or (not rules.ack_replicas and incarnation in self.eligible)
+            )
         )
 
 
-def look_at(
-    shard: ShardRecord, members: Iterable[MemberRecord], incarnations: IncarnationTable, rules: Rules
+def collect_candidates(
+    shard: ShardRecord, members: Iterable[MemberRecord], incarnations: IncarnationTable, rules: FailoverRules
 ) -> Candidates:
     """Classify the current incarnations of `members` by the replication state that they have reported."""
-    shown: dict[Incarnation, RunData] = {}
-    unasked = []
+    reported: dict[Incarnation, ReplicationState] = {}
+    pending = []
     for member in members:
         report = incarnations.get(member.node_id)
         if report is None or not report.is_connected:
             continue
-        data, was_copy = report.data, report.incarnation in shard.in_sync_set
+        data, was_in_sync = report.data, report.incarnation in shard.in_sync_set
         # An incarnation that started after the primary failed never replicated from it and needs no fencing.
-        may_take = was_copy or (data is not None and data.follows == shard.primary_run_id is not None)
-        if may_take and (data is None or data.seal != shard.entry_version):
-            unasked.append(report)
+        needs_fencing = was_in_sync or (
+            data is not None and data.upstream_run_id == shard.primary_run_id is not None
+        )
+        if needs_fencing and (data is None or data.fence_version != shard.entry_version):
+            pending.append(report)
         elif data is not None:
-            shown[report.incarnation] = data
+            reported[report.incarnation] = data
     if rules.accepts_loss:
-        whole = frozenset(shown)
+        eligible = frozenset(reported)
     elif rules.ack_replicas:
-        whole = _confirmed(shard, shown, incarnations, rules)
+        eligible = _with_all_acked_writes(shard, reported, incarnations, rules)
     else:
-        whole = frozenset(
+        eligible = frozenset(
             incarnation
-            for incarnation, data in shown.items()
-            if _counted(incarnation, data, shard, incarnations, rules)
+            for incarnation, data in reported.items()
+            if _was_up_to_date(incarnation, data, shard, incarnations, rules)
         )
     barred = frozenset(
         incarnation
-        for incarnation, data in shown.items()
+        for incarnation, data in reported.items()
         if data.no_failover and incarnation.node_id != shard.primary_id
     )
     return Candidates(
-        shown=shown,
-        unasked=tuple(unasked),
-        whole=whole,
+        reported=reported,
+        pending=tuple(pending),
+        eligible=eligible,
         barred=frozenset() if rules.accepts_loss else barred,
     )
 
 
 def with_acknowledged_writes(
-    shard: ShardRecord, replicas: Mapping[Incarnation, RunData], incarnations: IncarnationTable, rules: Rules
+    shard: ShardRecord,
+    replicas: Mapping[Incarnation, ReplicationState],
+    incarnations: IncarnationTable,
+    rules: FailoverRules,
 ) -> frozenset[Incarnation]:
     """Return the `replicas` that would have every acknowledged write if fenced at their reported offsets."""
-    return _confirmed(shard, replicas, incarnations, rules)
+    return _with_all_acked_writes(shard, replicas, incarnations, rules)
 
 
-def has_more(data: RunData, than: RunData) -> bool:
-    """Whether promoting the node with `data` loses fewer writes than promoting the node with `than`."""
-    if data.history == than.history or (data.data_version and than.data_version):
-        return data.position.has_more_than(than.position)
+def is_ahead(data: ReplicationState, other: ReplicationState) -> bool:
+    """Whether promoting the node with `data` loses fewer writes than promoting the node with `other`."""
+    if data.replication_id == other.replication_id or (data.data_version and other.data_version):
+        return data.position.is_ahead_of(other.position)
     # Fallback when a position is unknown: one node has no files, or an earlier release wrote its files
     # without a position.
-    if not data.keys_count or not than.keys_count:
-        return (data.keys_count, data.data_version) > (than.keys_count, than.data_version)
-    return (data.written_unix_ms or 0) > (than.written_unix_ms or 0) + FILE_SLACK_MS
+    if not data.keys_count or not other.keys_count:
+        return (data.keys_count, data.data_version) > (other.keys_count, other.data_version)
+    return (data.written_unix_ms or 0) > (other.written_unix_ms or 0) + FILE_TIME_TOLERANCE_MS
 
 
-def copies_needed(shard: ShardRecord, rules: Rules) -> int:
+def reports_needed(shard: ShardRecord, rules: FailoverRules) -> int:
     """Return how many in-sync replicas must report so that at least one has every acknowledged write."""
     return len(shard.in_sync_set) - rules.ack_replicas + 1
 
 
-def _counted(
-    incarnation: Incarnation, data: RunData, shard: ShardRecord, incarnations: IncarnationTable, rules: Rules
+def _was_up_to_date(
+    incarnation: Incarnation,
+    data: ReplicationState,
+    shard: ShardRecord,
+    incarnations: IncarnationTable,
+    rules: FailoverRules,
 ) -> bool:
     """Whether a replica was up to date when the last primary failed."""
-    if shard.leader is None:
+    if shard.primary is None:
         return False
-    end = incarnations.end_of(shard.leader)
-    if end is None or not end.history:
+    end = incarnations.final_position_of(shard.primary)
+    if end is None or not end.replication_id:
         # The primary's final offset was lost with its host or bus, so use its last report.
         return (
             incarnation in shard.in_sync_set
-            and not rules.files_first
-            and incarnations.counted_last(incarnation, shard.leader)
+            and not rules.fsync_always
+            and incarnations.was_last_up_to_date(incarnation, shard.primary)
         )
-    needed = end.offset if rules.files_first or end.is_kept else end.counted_offset
-    return data.history == end.history and data.offset >= needed
+    needed = end.offset if rules.fsync_always or end.is_persisted else end.up_to_date_offset
+    return data.replication_id == end.replication_id and data.offset >= needed
 
 
-def _confirmed(
-    shard: ShardRecord, shown: Mapping[Incarnation, RunData], incarnations: IncarnationTable, rules: Rules
+def _with_all_acked_writes(
+    shard: ShardRecord,
+    reported: Mapping[Incarnation, ReplicationState],
+    incarnations: IncarnationTable,
+    rules: FailoverRules,
 ) -> frozenset[Incarnation]:
     """Return the incarnations that are guaranteed to have every acknowledged write."""
-    end = None if shard.leader is None else incarnations.end_of(shard.leader)
-    back: dict[Incarnation, RunData] = {}
-    if end is not None and end.history:
-        back = {incarnation: data for incarnation, data in shown.items() if data.history == end.history}
-    whole = {
-        incarnation for incarnation, data in back.items() if end is not None and data.offset >= end.offset
+    end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
+    same_stream: dict[Incarnation, ReplicationState] = {}
+    if end is not None and end.replication_id:
+        same_stream = {
+            incarnation: data
+            for incarnation, data in reported.items()
+            if data.replication_id == end.replication_id
+        }
+    eligible = {
+        incarnation
+        for incarnation, data in same_stream.items()
+        if end is not None and data.offset >= end.offset
     }
-    copies = {incarnation: shown[incarnation] for incarnation in shard.in_sync_set if incarnation in shown}
-    if rules.files_first:
+    in_sync = {
+        incarnation: reported[incarnation] for incarnation in shard.in_sync_set if incarnation in reported
+    }
+    if rules.fsync_always:
         # Every write is fsynced before its reply, so a restarted node has lost nothing, and the old primary's
         # files hold every write.
         nodes = {incarnation.node_id for incarnation in shard.in_sync_set}
-        copies |= {incarnation: data for incarnation, data in back.items() if incarnation.node_id in nodes}
-        whole |= {incarnation for incarnation in back if incarnation.node_id == shard.primary_id}
-    if copies and len(copies) >= copies_needed(shard, rules):
+        in_sync |= {
+            incarnation: data for incarnation, data in same_stream.items() if incarnation.node_id in nodes
+        }
+        eligible |= {incarnation for incarnation in same_stream if incarnation.node_id == shard.primary_id}
+    if in_sync and len(in_sync) >= reports_needed(shard, rules):
         # Quorum intersection: each acknowledged write is on at least this many of the replicas that reported.
-        holders = min(rules.ack_replicas - len(shard.in_sync_set) + len(copies), len(copies))
-        offsets = sorted((data.offset for data in copies.values()), reverse=True)
-        whole |= {incarnation for incarnation, data in copies.items() if data.offset >= offsets[holders - 1]}
+        holders = min(rules.ack_replicas - len(shard.in_sync_set) + len(in_sync), len(in_sync))
+        offsets = sorted((data.offset for data in in_sync.values()), reverse=True)
+        eligible |= {
+            incarnation for incarnation, data in in_sync.items() if data.offset >= offsets[holders - 1]
+        }
     # A node that is further along the same replication stream has all these writes too, and possibly
     # unacknowledged ones.
-    least: dict[str, int] = {}
-    for data in (shown[incarnation] for incarnation in whole):
-        least[data.history] = min(data.offset, least.get(data.history, data.offset))
-    return frozenset(whole) | {
+    min_offsets: dict[str, int] = {}
+    for data in (reported[incarnation] for incarnation in eligible):
+        min_offsets[data.replication_id] = min(data.offset, min_offsets.get(data.replication_id, data.offset))
+    return frozenset(eligible) | {
         incarnation
-        for incarnation, data in shown.items()
-        if data.history and data.offset >= least.get(data.history, data.offset + 1)
+        for incarnation, data in reported.items()
+        if data.replication_id and data.offset >= min_offsets.get(data.replication_id, data.offset + 1)
     }

@@ -5,32 +5,32 @@ from types import MappingProxyType
 
 import attrs
 
-from pycluster.cluster.care.health import NodeLife
+from pycluster.cluster.care.health import LocalNodeState
 from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord, MemberRecord, ShardRecord
 from pycluster.cluster.messages.local import ShardWait
-from pycluster.cluster.messages.peers import NodeNews
+from pycluster.cluster.messages.peers import NodeGossip
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeRecord, Role, ShardId
 
 NO_WAITS: Mapping[ShardId, str] = MappingProxyType({})
 
-Records = dict[NodeId, tuple[tuple[object, ...], NodeRecord]]
+RecordCache = dict[NodeId, tuple[tuple[object, ...], NodeRecord]]
 """A cache of the previous view's node records, each stored with the inputs that it was built from."""
 
 
-def view_of(
+def build_view(
     cluster_map: ClusterMap,
-    lives: Mapping[NodeId, NodeLife | NodeNews],
+    node_states: Mapping[NodeId, LocalNodeState | NodeGossip],
     *,
     version: int,
     waits: Mapping[ShardId, str] = NO_WAITS,
-    records: Records | None = None,
+    records: RecordCache | None = None,
     host_id: HostId | None = None,
 ) -> ClusterView:
     """Build the view of a cluster map.
 
     Args:
         cluster_map: The cluster map, which determines roles and slot ownership.
-        lives: The health of each node, where known.
+        node_states: The health of each node, where known.
         version: The view's own version, which also advances when only health changes.
         waits: For each shard that cannot accept writes, what it is waiting for.
         records: The record cache, updated in place. Unchanged records are reused, because most updates affect
@@ -41,24 +41,27 @@ def view_of(
     records = {} if records is None else records
     nodes: list[NodeRecord] = []
     for member in cluster_map.members:
-        shard, life = cluster_map.shards_by_id[member.shard_id], lives.get(member.node_id, _UNKNOWN)
+        shard, node_state = (
+            cluster_map.shards_by_id[member.shard_id],
+            node_states.get(member.node_id, _UNKNOWN),
+        )
         waits_for, host = waits.get(member.shard_id, ""), cluster_map.hosts_by_id[member.host_id]
-        origin = (
+        inputs = (
             member,
             host,
             shard,
-            life.health,
-            life.link,
-            life.run_id,
-            life.changed_unix_ms,
-            life.announced,
+            node_state.health,
+            node_state.link,
+            node_state.run_id,
+            node_state.changed_unix_ms,
+            node_state.announced,
             waits_for,
         )
-        known = records.get(member.node_id)
-        if known is None or known[0] != origin:
-            reached = _with_address(member, host, is_here=member.host_id == host_id)
-            records[member.node_id] = known = (origin, _record(reached, shard, life, waits_for))
-        nodes.append(known[1])
+        cached = records.get(member.node_id)
+        if cached is None or cached[0] != inputs:
+            addressed = _with_address(member, host, is_local=member.host_id == host_id)
+            records[member.node_id] = cached = (inputs, _record(addressed, shard, node_state, waits_for))
+        nodes.append(cached[1])
     if len(records) > len(nodes):
         for node_id in records.keys() - cluster_map.members_by_id.keys():
             del records[node_id]
@@ -70,7 +73,7 @@ def view_of(
     )
 
 
-def missed_data(cluster_map: ClusterMap, waits: Mapping[ShardId, str]) -> Iterator[ShardWait]:
+def unavailable_shards(cluster_map: ClusterMap, waits: Mapping[ShardId, str]) -> Iterator[ShardWait]:
     """Yield the shards that cannot accept writes, except those with neither slots nor a plain port."""
     for shard_id, waits_for in waits.items():
         shard = cluster_map.shards_by_id[shard_id]
@@ -78,24 +81,24 @@ def missed_data(cluster_map: ClusterMap, waits: Mapping[ShardId, str]) -> Iterat
             yield ShardWait(slots=shard.slots, waits_for=waits_for, plain_port=shard.plain_port)
 
 
-_UNKNOWN = NodeLife(node_id="")
+_UNKNOWN = LocalNodeState(node_id="")
 """A placeholder for a node that no host has reported yet."""
 
 
-def _with_address(member: MemberRecord, host: HostRecord, *, is_here: bool) -> MemberRecord:
+def _with_address(member: MemberRecord, host: HostRecord, *, is_local: bool) -> MemberRecord:
     """Return `member` with its host's bus address filled in. The host of a single-host cluster has none."""
     if not host.bus_port:
         return member
-    reached = attrs.evolve(member, bus_host=host.bus_host, bus_port=host.bus_port)
+    addressed = attrs.evolve(member, bus_host=host.bus_host, bus_port=host.bus_port)
     return (
-        attrs.evolve(reached, host=host.bus_host)
-        if member.host in WILDCARD_HOSTS and not is_here
-        else reached
+        attrs.evolve(addressed, host=host.bus_host)
+        if member.host in WILDCARD_HOSTS and not is_local
+        else addressed
     )
 
 
 def _record(
-    member: MemberRecord, shard: ShardRecord, life: NodeLife | NodeNews, waits_for: str
+    member: MemberRecord, shard: ShardRecord, node_state: LocalNodeState | NodeGossip, waits_for: str
 ) -> NodeRecord:
     is_primary = member.node_id == shard.primary_id
     return NodeRecord(
@@ -109,18 +112,18 @@ def _record(
         role=Role.PRIMARY if is_primary else Role.REPLICA,
         config_epoch=shard.config_epoch if is_primary else 0,
         slots=shard.slots if is_primary else (),
-        health=life.health,
-        link=life.link,
-        run_id=shard.primary_run_id if is_primary else life.run_id,
-        changed_unix_ms=life.changed_unix_ms,
-        announced=life.announced,
+        health=node_state.health,
+        link=node_state.link,
+        run_id=shard.primary_run_id if is_primary else node_state.run_id,
+        changed_unix_ms=node_state.changed_unix_ms,
+        announced=node_state.announced,
         entry_version=shard.entry_version,
         waits_for=waits_for if is_primary else "",
         plain_port=shard.plain_port,
         imports=shard.imports if is_primary else (),
         open_slots=shard.open_slots if is_primary else (),
-        counts=any(
-            (incarnation.node_id, incarnation.run_id) == (member.node_id, life.run_id)
+        is_in_sync=any(
+            (incarnation.node_id, incarnation.run_id) == (member.node_id, node_state.run_id)
             for incarnation in shard.in_sync_set
         ),
     )

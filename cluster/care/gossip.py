@@ -12,26 +12,32 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import attrs
 
-from pycluster.cluster.care.health import NodeHealth, NodeLife
+from pycluster.cluster.care.health import LocalNodeState, NodeHealth
 from pycluster.cluster.charter.charter import ClusterMap, HostId
-from pycluster.cluster.messages.peers import News, NewsDigest, NewsVersion, NewsVersions, NodeNews
+from pycluster.cluster.messages.peers import (
+    GossipDigest,
+    GossipUpdate,
+    GossipVersion,
+    GossipVersionVector,
+    NodeGossip,
+)
 from pycluster.cluster.view import Health, LinkState, NodeId
 from pycluster.cluster.votes.outbox import Outbox
 
-PASSED_ON_TO = 3
+FANOUT = 3
 """The number of peers to which each update is pushed."""
-COMPARE_MS = 500
-FIRST_NUMBERS = 2**31
+ANTI_ENTROPY_INTERVAL_MS = 500
+SEQ_OFFSET_RANGE = 2**31
 """The range of the clock-derived offset that is added to a host's first sequence number."""
 DIGEST_BYTES = 8
 
 
 @attrs.define
-class _Known:
-    """The known state of one host's nodes. `number` is the sequence number of that host's latest update."""
+class _HostGossip:
+    """The known state of one host's nodes. `seq` is the sequence number of that host's latest update."""
 
-    number: int = 0
-    nodes: dict[NodeId, NodeNews] = attrs.field(factory=dict)
+    seq: int = 0
+    nodes: dict[NodeId, NodeGossip] = attrs.field(factory=dict)
 
 
 class Gossip:
@@ -39,37 +45,39 @@ class Gossip:
 
     Args:
         host_id: This host.
-        first_number: A sequence number above any that this host used before its bus started.
+        first_seq: A sequence number above any that this host used before its bus started.
         now_ms: The monotonic start time.
     """
 
     def __init__(
-        self, host_id: HostId, first_number: int, outbox: Outbox, rng: random.Random, *, now_ms: int
+        self, host_id: HostId, first_seq: int, outbox: Outbox, rng: random.Random, *, now_ms: int
     ) -> None:
         self._host_id = host_id
         self._outbox = outbox
         self._rng = rng
         # A host restored from a backup repeats an earlier start count. Without the clock-derived offset it
         # would reuse sequence numbers, and its peers would keep their stale state.
-        self._own = _Known(number=first_number + now_ms % FIRST_NUMBERS)
+        self._own = _HostGossip(seq=first_seq + now_ms % SEQ_OFFSET_RANGE)
         self._known = {host_id: self._own}
         self._peers: Sequence[HostId] = ()
-        self._looked_at = -1
-        self._compare_ms = now_ms
-        self.changes = 0
+        self._seen_change_count = -1
+        self._next_anti_entropy_ms = now_ms
+        self.change_count = 0
         """Incremented for every update received about another host."""
 
-    def lives(
-        self, cluster_map: ClusterMap, own: Mapping[NodeId, NodeLife]
-    ) -> dict[NodeId, NodeLife | NodeNews]:
+    def node_states(
+        self, cluster_map: ClusterMap, own: Mapping[NodeId, LocalNodeState]
+    ) -> dict[NodeId, LocalNodeState | NodeGossip]:
         """Return the health of all known nodes. Nodes of a fenced host are reported as down."""
-        lives: dict[NodeId, NodeLife | NodeNews] = {}
+        node_states: dict[NodeId, LocalNodeState | NodeGossip] = {}
         for host in cluster_map.hosts:
             if host.host_id != self._host_id and host.host_id in self._known:
                 nodes = self._known[host.host_id].nodes
-                lives.update({key: _down(each) for key, each in nodes.items()} if host.is_out else nodes)
-        lives.update(own)
-        return lives
+                node_states.update(
+                    {key: _as_failed(each) for key, each in nodes.items()} if host.is_fenced else nodes
+                )
+        node_states.update(own)
+        return node_states
 
     def handle_time(self, nodes: NodeHealth, peers: Sequence[HostId], *, now_ms: int) -> None:
         """Push local changes, and start an anti-entropy round if one is due.
@@ -82,110 +90,112 @@ class Gossip:
         if peers != self._peers:
             self._peers = peers
             self._known = {key: each for key, each in self._known.items() if key in {*peers, self._host_id}}
-        if nodes.changes != self._looked_at:
-            self._looked_at = nodes.changes
-            self._note(nodes.lives.values())
-        if peers and now_ms >= self._compare_ms:
-            self._compare_ms = now_ms + COMPARE_MS
-            digest = NewsDigest(digest=self._digest())
-            self._outbox.send(self._rng.choice(peers), digest, otherwise=self._versions())
+        if nodes.change_count != self._seen_change_count:
+            self._seen_change_count = nodes.change_count
+            self._publish_changes(nodes.node_states.values())
+        if peers and now_ms >= self._next_anti_entropy_ms:
+            self._next_anti_entropy_ms = now_ms + ANTI_ENTROPY_INTERVAL_MS
+            digest = GossipDigest(digest=self._digest())
+            self._outbox.send(self._rng.choice(peers), digest, fallback=self._version_vector())
 
     def next_deadline_ms(self) -> int:
         """Return when :meth:`handle_time` must next be called."""
-        return self._compare_ms
+        return self._next_anti_entropy_ms
 
-    def handle_news(self, sender: HostId, news: News) -> None:
+    def handle_update(self, sender: HostId, update: GossipUpdate) -> None:
         """Apply a gossip update from a peer, and forward it if it is new."""
-        if news.host_id not in self._peers:
+        if update.host_id not in self._peers:
             return
-        known = self._known.setdefault(news.host_id, _Known())
-        if news.number <= known.number:
+        known = self._known.setdefault(update.host_id, _HostGossip())
+        if update.seq <= known.seq:
             return
-        if news.since > known.number:
+        if update.since_seq > known.seq:
             # An earlier update was lost: start anti-entropy with the sender.
-            self._compare(sender)
+            self._send_version_vector(sender)
             return
-        before, known.number = known.number, news.number
-        if news.since == 0:
+        before, known.seq = known.seq, update.seq
+        if update.since_seq == 0:
             known.nodes.clear()
-        known.nodes.update({each.node_id: each for each in news.nodes})
-        self.changes += 1
-        self._pass_on(news.host_id, since=before, but=sender)
+        known.nodes.update({each.node_id: each for each in update.nodes})
+        self.change_count += 1
+        self._push(update.host_id, since_seq=before, exclude=sender)
 
-    def handle_digest(self, sender: HostId, message: NewsDigest) -> None:
+    def handle_digest(self, sender: HostId, message: GossipDigest) -> None:
         """Reply with this host's version vector if the peer's digest differs from the local one."""
         if message.digest != self._digest():
-            self._compare(sender)
+            self._send_version_vector(sender)
 
-    def handle_versions(self, sender: HostId, message: NewsVersions) -> None:
+    def handle_version_vector(self, sender: HostId, message: GossipVersionVector) -> None:
         """Compare a peer's version vector: send the updates that the peer lacks, and request those missing
         here.
         """
-        theirs = {each.host_id: each.number for each in message.versions}
-        if theirs.get(self._host_id, 0) > self._own.number:
+        theirs = {each.host_id: each.seq for each in message.versions}
+        if theirs.get(self._host_id, 0) > self._own.seq:
             # This host's state was restored from a backup: continue above the sequence number that peers have
             # seen.
-            self._own.number = theirs[self._host_id]
+            self._own.seq = theirs[self._host_id]
             self._own.nodes.clear()
-            self._looked_at = -1
+            self._seen_change_count = -1
         for host_id, known in self._known.items():
-            if known.number > theirs.get(host_id, 0) and known.nodes:
-                self._tell(sender, host_id, since=theirs.get(host_id, 0))
-        lacks = (theirs.get(peer, 0) > self._number_of(peer) for peer in self._peers)
-        if not message.is_answer and any(lacks):
-            self._compare(sender, is_answer=True)
+            if known.seq > theirs.get(host_id, 0) and known.nodes:
+                self._send_update(sender, host_id, since_seq=theirs.get(host_id, 0))
+        lacks = (theirs.get(peer, 0) > self._seq_of(peer) for peer in self._peers)
+        if not message.is_reply and any(lacks):
+            self._send_version_vector(sender, is_answer=True)
 
-    def _note(self, lives: Iterable[NodeLife]) -> None:
+    def _publish_changes(self, node_states: Iterable[LocalNodeState]) -> None:
         """Queue an update for the local nodes whose state has changed."""
-        number, before = self._own.number + 1, self._own.number if self._own.nodes else 0
+        seq, before = self._own.seq + 1, self._own.seq if self._own.nodes else 0
         changed = False
-        for life in lives:
-            news = NodeNews(
-                node_id=life.node_id,
-                number=number,
-                run_id=life.run_id,
-                health=life.health,
-                link=life.link,
-                changed_unix_ms=life.changed_unix_ms,
-                announced=life.announced,
-                is_silent=life.is_silent,
-                is_loading=life.is_loading,
-                replication_fault=life.replication_fault,
+        for node_state in node_states:
+            update = NodeGossip(
+                node_id=node_state.node_id,
+                seq=seq,
+                run_id=node_state.run_id,
+                health=node_state.health,
+                link=node_state.link,
+                changed_unix_ms=node_state.changed_unix_ms,
+                announced=node_state.announced,
+                is_unresponsive=node_state.is_unresponsive,
+                is_loading=node_state.is_loading,
+                replication_fault=node_state.replication_fault,
             )
-            known = self._own.nodes.get(life.node_id)
-            if known is None or attrs.evolve(known, number=number) != news:
-                self._own.nodes[life.node_id] = news
+            known = self._own.nodes.get(node_state.node_id)
+            if known is None or attrs.evolve(known, seq=seq) != update:
+                self._own.nodes[node_state.node_id] = update
                 changed = True
         if changed:
-            self._own.number = number
-            self._pass_on(self._host_id, since=before)
+            self._own.seq = seq
+            self._push(self._host_id, since_seq=before)
 
-    def _pass_on(self, host_id: HostId, *, since: int, but: HostId | None = None) -> None:
-        others = [peer for peer in self._peers if peer not in (host_id, but)]
-        for peer in self._rng.sample(others, min(PASSED_ON_TO, len(others))):
-            self._tell(peer, host_id, since=since)
+    def _push(self, host_id: HostId, *, since_seq: int, exclude: HostId | None = None) -> None:
+        others = [peer for peer in self._peers if peer not in (host_id, exclude)]
+        for peer in self._rng.sample(others, min(FANOUT, len(others))):
+            self._send_update(peer, host_id, since_seq=since_seq)
 
-    def _tell(self, peer: HostId, host_id: HostId, *, since: int) -> None:
+    def _send_update(self, peer: HostId, host_id: HostId, *, since_seq: int) -> None:
         known = self._known[host_id]
-        nodes = tuple(each for each in known.nodes.values() if each.number > since)
-        self._outbox.send(peer, News(host_id=host_id, since=since, number=known.number, nodes=nodes))
+        nodes = tuple(each for each in known.nodes.values() if each.seq > since_seq)
+        self._outbox.send(
+            peer, GossipUpdate(host_id=host_id, since_seq=since_seq, seq=known.seq, nodes=nodes)
+        )
 
-    def _compare(self, peer: HostId, *, is_answer: bool = False) -> None:
-        self._outbox.send(peer, self._versions(is_answer=is_answer))
+    def _send_version_vector(self, peer: HostId, *, is_answer: bool = False) -> None:
+        self._outbox.send(peer, self._version_vector(is_answer=is_answer))
 
-    def _versions(self, *, is_answer: bool = False) -> NewsVersions:
-        versions = tuple(NewsVersion(host_id=key, number=each.number) for key, each in self._known.items())
-        return NewsVersions(versions=versions, is_answer=is_answer)
+    def _version_vector(self, *, is_answer: bool = False) -> GossipVersionVector:
+        versions = tuple(GossipVersion(host_id=key, seq=each.seq) for key, each in self._known.items())
+        return GossipVersionVector(versions=versions, is_reply=is_answer)
 
     def _digest(self) -> bytes:
         # Skip hosts without nodes: they send no updates, so peers do not know their sequence numbers.
-        numbers = sorted((key, each.number) for key, each in self._known.items() if each.nodes)
-        return hashlib.blake2b(repr(numbers).encode(), digest_size=DIGEST_BYTES).digest()
+        seqs = sorted((key, each.seq) for key, each in self._known.items() if each.nodes)
+        return hashlib.blake2b(repr(seqs).encode(), digest_size=DIGEST_BYTES).digest()
 
-    def _number_of(self, host_id: HostId) -> int:
+    def _seq_of(self, host_id: HostId) -> int:
         known = self._known.get(host_id)
-        return 0 if known is None else known.number
+        return 0 if known is None else known.seq
 
 
-def _down(news: NodeNews) -> NodeNews:
-    return attrs.evolve(news, health=Health.FAIL, link=LinkState.DISCONNECTED)
+def _as_failed(update: NodeGossip) -> NodeGossip:
+    return attrs.evolve(update, health=Health.FAIL, link=LinkState.DISCONNECTED)

@@ -12,17 +12,17 @@ from collections.abc import Collection, Container, Iterable, Mapping
 import attrs
 
 from pycluster.cluster.charter.charter import Incarnation
-from pycluster.cluster.messages.local import NodeStatus
+from pycluster.cluster.messages.local import NodeStats
 from pycluster.cluster.messages.peers import ReplicationFault
-from pycluster.cluster.messages.runs import EndsInOrder, IncarnationReport, RunData, RunEnd
-from pycluster.cluster.view import NOTHING_ANNOUNCED, Announced, Health, LinkState, NodeId
+from pycluster.cluster.messages.runs import CleanShutdown, FinalPosition, IncarnationReport, ReplicationState
+from pycluster.cluster.view import NOTHING_ANNOUNCED, AnnouncedAddress, Health, LinkState, NodeId
 
 EXITED_INCARNATIONS_MAX = 16
 """How many exited incarnations are remembered per node. An old process can linger for at most a few
 restarts.
 """
 
-LOOKS_PER_TIMEOUT = 10
+CHECKS_PER_TIMEOUT = 10
 """How many health checks run per node timeout."""
 
 
@@ -33,39 +33,39 @@ class HelloRefusedError(Exception):
 
 
 @attrs.define(kw_only=True)
-class NodeLife:
+class LocalNodeState:
     """The known state of one local node and its current process.
 
     Attributes:
-        has_begun: This bus has seen a process of the node start.
+        has_started: This bus has seen a process of the node start.
         host, port: The address for clients. The port is 0 until the node has reported it.
-        silent_ms: How long the node has been observed without a heartbeat.
+        unresponsive_ms: How long the node has been observed without a heartbeat.
         is_spared: The node is hung, but is not killed yet because it may hold the only current data.
         replication_fault: Set by :class:`ReplicationHealth`.
-        history: The replication id that the node's offsets refer to.
-        order: The clean-shutdown notice that the process sent before exiting, if any.
+        replication_id: The replication id that the node's offsets refer to.
+        clean_shutdown: The clean-shutdown notice that the process sent before exiting, if any.
     """
 
     node_id: NodeId
     run_id: str | None = None
-    has_begun: bool = False
+    has_started: bool = False
     pid: int | None = None
     host: str = ""
     port: int = 0
-    announced: Announced = NOTHING_ANNOUNCED
+    announced: AnnouncedAddress = NOTHING_ANNOUNCED
     health: Health = Health.LOADING
     link: LinkState = LinkState.DISCONNECTED
-    status: NodeStatus | None = None
-    data: RunData | None = None
-    silent_ms: int = 0
+    status: NodeStats | None = None
+    data: ReplicationState | None = None
+    unresponsive_ms: int = 0
     is_spared: bool = False
     replication_fault: ReplicationFault | None = None
     changed_unix_ms: int = 0
-    history: str = ""
-    order: EndsInOrder | None = None
-    ended_runs: deque[str] = attrs.field(factory=lambda: deque(maxlen=EXITED_INCARNATIONS_MAX))
-    ends: deque[RunEnd] = attrs.field(factory=lambda: deque(maxlen=EXITED_INCARNATIONS_MAX))
-    _reported: tuple[object, IncarnationReport | None] = attrs.field(default=(None, None), init=False)
+    replication_id: str = ""
+    clean_shutdown: CleanShutdown | None = None
+    exited_run_ids: deque[str] = attrs.field(factory=lambda: deque(maxlen=EXITED_INCARNATIONS_MAX))
+    final_positions: deque[FinalPosition] = attrs.field(factory=lambda: deque(maxlen=EXITED_INCARNATIONS_MAX))
+    _cached_report: tuple[object, IncarnationReport | None] = attrs.field(default=(None, None), init=False)
 
     @property
     def incarnation(self) -> Incarnation | None:
@@ -73,9 +73,9 @@ class NodeLife:
         return None if self.run_id is None else Incarnation(node_id=self.node_id, run_id=self.run_id)
 
     @property
-    def is_silent(self) -> bool:
+    def is_unresponsive(self) -> bool:
         """Whether the last health check found no heartbeat."""
-        return self.silent_ms > 0
+        return self.unresponsive_ms > 0
 
     @property
     def is_loading(self) -> bool:
@@ -89,8 +89,16 @@ class NodeLife:
         It is cached until the state changes, because a change to any node resends the reports of all nodes.
         """
         is_connected = self.link is LinkState.CONNECTED
-        state = (self.run_id, self.host, self.port, is_connected, self.is_silent, self.is_spared, self.data)
-        if state != self._reported[0]:
+        state = (
+            self.run_id,
+            self.host,
+            self.port,
+            is_connected,
+            self.is_unresponsive,
+            self.is_spared,
+            self.data,
+        )
+        if state != self._cached_report[0]:
             incarnation = self.incarnation
             report = (
                 None
@@ -100,13 +108,13 @@ class NodeLife:
                     host=self.host,
                     port=self.port,
                     is_connected=is_connected,
-                    is_silent=self.is_silent,
+                    is_unresponsive=self.is_unresponsive,
                     is_spared=self.is_spared,
                     data=self.data,
                 )
             )
-            self._reported = state, report
-        return self._reported[1]
+            self._cached_report = state, report
+        return self._cached_report[1]
 
 
 class NodeHealth:
@@ -120,16 +128,18 @@ class NodeHealth:
 
     def __init__(self, nodes: Iterable[NodeId], *, node_timeout_ms: int, now_ms: int) -> None:
         self._node_timeout_ms = node_timeout_ms
-        self._looked_ms = now_ms
-        self.lives = {node_id: NodeLife(node_id=node_id) for node_id in nodes}
-        self.changes = 0
+        self._last_check_ms = now_ms
+        self.node_states = {node_id: LocalNodeState(node_id=node_id) for node_id in nodes}
+        self.change_count = 0
         """Incremented on every change that may have to be reported to other hosts."""
 
     def handle_members(self, nodes: Collection[NodeId]) -> None:
         """Set which nodes are the members on this host."""
-        if self.lives.keys() != set(nodes):
-            self.lives = {node_id: self.lives.get(node_id, NodeLife(node_id=node_id)) for node_id in nodes}
-            self.changes += 1
+        if self.node_states.keys() != set(nodes):
+            self.node_states = {
+                node_id: self.node_states.get(node_id, LocalNodeState(node_id=node_id)) for node_id in nodes
+            }
+            self.change_count += 1
 
     def handle_hello(
         self,
@@ -137,84 +147,93 @@ class NodeHealth:
         pid: int,
         host: str,
         port: int,
-        announced: Announced = NOTHING_ANNOUNCED,
+        announced: AnnouncedAddress = NOTHING_ANNOUNCED,
         *,
         unix_ms: int,
     ) -> None:
         """Register a node process's first message. Raises `HelloRefusedError` if the process is not
         accepted.
         """
-        life = self.lives.get(incarnation.node_id)
-        if life is None:
+        node_state = self.node_states.get(incarnation.node_id)
+        if node_state is None:
             raise HelloRefusedError(
                 f"node {incarnation.node_id} is not a member of this cluster on this host"
             )
-        if incarnation.run_id in life.ended_runs:
+        if incarnation.run_id in node_state.exited_run_ids:
             raise HelloRefusedError(
                 f"incarnation {incarnation.run_id} of node {incarnation.node_id} has already exited"
             )
-        self._begin(life, incarnation.run_id, pid)
-        if (life.host, life.port, life.announced) != (host, port, announced):
-            life.host, life.port, life.announced = host, port, announced
-            self.changes += 1
-        self._change(life, Health.ONLINE, LinkState.CONNECTED, unix_ms)
+        self._start_incarnation(node_state, incarnation.run_id, pid)
+        if (node_state.host, node_state.port, node_state.announced) != (host, port, announced):
+            node_state.host, node_state.port, node_state.announced = host, port, announced
+            self.change_count += 1
+        self._set_health(node_state, Health.ONLINE, LinkState.CONNECTED, unix_ms)
 
     def handle_started(self, incarnation: Incarnation, pid: int, *, unix_ms: int) -> None:
         """Record that the supervisor has started or adopted an incarnation, which has not sent its
         hello yet.
         """
-        life = self.lives.get(incarnation.node_id)
+        node_state = self.node_states.get(incarnation.node_id)
         # This notice may arrive late; an incarnation that has sent its hello takes precedence.
-        if life is None or incarnation.run_id in life.ended_runs or life.link is LinkState.CONNECTED:
+        if (
+            node_state is None
+            or incarnation.run_id in node_state.exited_run_ids
+            or node_state.link is LinkState.CONNECTED
+        ):
             return
-        self._begin(life, incarnation.run_id, pid)
+        self._start_incarnation(node_state, incarnation.run_id, pid)
         # A failed node stays FAIL until its new incarnation sends a hello, so that clients are not routed to
         # it too early.
-        health = Health.FAIL if life.health is Health.FAIL else Health.LOADING
-        self._change(life, health, LinkState.DISCONNECTED, unix_ms)
+        health = Health.FAIL if node_state.health is Health.FAIL else Health.LOADING
+        self._set_health(node_state, health, LinkState.DISCONNECTED, unix_ms)
 
-    def handle_ended(self, incarnation: Incarnation, end: RunEnd | None = None, *, unix_ms: int) -> None:
+    def handle_exited(
+        self, incarnation: Incarnation, end: FinalPosition | None = None, *, unix_ms: int
+    ) -> None:
         """Record that an incarnation has exited. `end` is the final stream position that it left behind."""
-        life = self.lives.get(incarnation.node_id)
-        if life is None:
+        node_state = self.node_states.get(incarnation.node_id)
+        if node_state is None:
             return
-        if life.run_id == incarnation.run_id and (end := _in_order(incarnation, end, life.order)) is not None:
-            life.ends.append(attrs.evolve(end, history=life.history))
-        if incarnation.run_id not in life.ended_runs:
-            life.ended_runs.append(incarnation.run_id)
-            self.changes += 1
-        if life.run_id in (None, incarnation.run_id):
-            life.run_id, life.pid, life.status, life.data = None, None, None, None
-            self._change(life, Health.FAIL, LinkState.DISCONNECTED, unix_ms)
+        if (
+            node_state.run_id == incarnation.run_id
+            and (end := _final_position(incarnation, end, node_state.clean_shutdown)) is not None
+        ):
+            node_state.final_positions.append(attrs.evolve(end, replication_id=node_state.replication_id))
+        if incarnation.run_id not in node_state.exited_run_ids:
+            node_state.exited_run_ids.append(incarnation.run_id)
+            self.change_count += 1
+        if node_state.run_id in (None, incarnation.run_id):
+            node_state.run_id, node_state.pid, node_state.status, node_state.data = None, None, None, None
+            self._set_health(node_state, Health.FAIL, LinkState.DISCONNECTED, unix_ms)
 
     def handle_link_lost(self, incarnation: Incarnation, *, unix_ms: int) -> None:
         """Record that an incarnation's connection to the bus was lost. Its process may still be alive."""
-        life = self.lives.get(incarnation.node_id)
-        if life is not None and life.run_id == incarnation.run_id:
-            life.data = None
-            self._change(life, life.health, LinkState.DISCONNECTED, unix_ms)
+        node_state = self.node_states.get(incarnation.node_id)
+        if node_state is not None and node_state.run_id == incarnation.run_id:
+            node_state.data = None
+            self._set_health(node_state, node_state.health, LinkState.DISCONNECTED, unix_ms)
 
-    def handle_data(self, incarnation: Incarnation, data: RunData) -> None:
+    def handle_data(self, incarnation: Incarnation, data: ReplicationState) -> None:
         """Record the replication state that a connected incarnation reports."""
-        life = self.lives.get(incarnation.node_id)
-        if life is not None and life.run_id == incarnation.run_id and life.data != data:
-            life.data = data
+        node_state = self.node_states.get(incarnation.node_id)
+        if node_state is not None and node_state.run_id == incarnation.run_id and node_state.data != data:
+            node_state.data = data
             # Keep the replication id separately: the connection closes, which clears `data`, before the exit
             # is detected.
-            life.history = data.history or life.history
-            self.changes += 1
+            node_state.replication_id = data.replication_id or node_state.replication_id
+            self.change_count += 1
 
-    def handle_order(self, incarnation: Incarnation, order: EndsInOrder) -> None:
+    def handle_clean_shutdown(self, incarnation: Incarnation, clean_shutdown: CleanShutdown) -> None:
         """Record a connected incarnation's notice that it is shutting down cleanly."""
-        life = self.lives.get(incarnation.node_id)
-        if life is not None and life.run_id == incarnation.run_id:
-            life.order = order
+        node_state = self.node_states.get(incarnation.node_id)
+        if node_state is not None and node_state.run_id == incarnation.run_id:
+            node_state.clean_shutdown = clean_shutdown
 
-    def look(self, awake: Container[NodeId], *, now_ms: int, unix_ms: int) -> list[Incarnation]:
+    def check(self, responsive: Container[NodeId], *, now_ms: int, unix_ms: int) -> list[Incarnation]:
         """Run one health check on all nodes. Must be called ten times per node timeout.
 
         Args:
-            awake: The nodes whose processes are making progress or are idle.
+            responsive: The nodes whose processes are making progress or are idle.
             now_ms: The monotonic time.
             unix_ms: The wall-clock time, for display only.
 
@@ -223,93 +242,111 @@ class NodeHealth:
         """
         # Cap the elapsed time: if this check is late, the bus itself was stalled and must not blame the
         # nodes.
-        passed_ms = min(now_ms - self._looked_ms, 2 * self._node_timeout_ms // LOOKS_PER_TIMEOUT)
-        self._looked_ms = now_ms
-        hanging: list[Incarnation] = []
-        for life in self.lives.values():
-            if life.health is Health.FAIL:
+        elapsed_ms = min(now_ms - self._last_check_ms, 2 * self._node_timeout_ms // CHECKS_PER_TIMEOUT)
+        self._last_check_ms = now_ms
+        hung: list[Incarnation] = []
+        for node_state in self.node_states.values():
+            if node_state.health is Health.FAIL:
                 continue
-            is_awake = life.node_id in awake
-            is_well = is_awake and life.link is LinkState.CONNECTED
-            if is_well != (life.silent_ms == 0):
-                self.changes += 1
-            if is_well:
-                life.silent_ms = 0
-                if life.health is Health.PFAIL:
-                    self._change(life, Health.ONLINE, life.link, unix_ms)
+            is_responsive = node_state.node_id in responsive
+            is_healthy = is_responsive and node_state.link is LinkState.CONNECTED
+            if is_healthy != (node_state.unresponsive_ms == 0):
+                self.change_count += 1
+            if is_healthy:
+                node_state.unresponsive_ms = 0
+                if node_state.health is Health.PFAIL:
+                    self._set_health(node_state, Health.ONLINE, node_state.link, unix_ms)
                 continue
-            life.silent_ms += passed_ms
-            if life.silent_ms >= self._node_timeout_ms:
-                self._change(life, Health.PFAIL, life.link, unix_ms)
-                if life.incarnation is not None and not is_awake:
-                    hanging.append(life.incarnation)
-        return hanging
+            node_state.unresponsive_ms += elapsed_ms
+            if node_state.unresponsive_ms >= self._node_timeout_ms:
+                self._set_health(node_state, Health.PFAIL, node_state.link, unix_ms)
+                if node_state.incarnation is not None and not is_responsive:
+                    hung.append(node_state.incarnation)
+        return hung
 
-    def spare(self, incarnations: Collection[Incarnation]) -> None:
+    def set_spared(self, incarnations: Collection[Incarnation]) -> None:
         """Set which hung incarnations are kept alive."""
         nodes = {incarnation.node_id for incarnation in incarnations}
-        for life in self.lives.values():
-            if life.is_spared != (life.node_id in nodes):
-                life.is_spared = not life.is_spared
-                self.changes += 1
+        for node_state in self.node_states.values():
+            if node_state.is_spared != (node_state.node_id in nodes):
+                node_state.is_spared = not node_state.is_spared
+                self.change_count += 1
 
     def set_replication_faults(self, faults: Mapping[NodeId, ReplicationFault]) -> None:
         """Set the replication faults of all nodes; a node that is not in `faults` has none."""
-        for life in self.lives.values():
-            if life.replication_fault != faults.get(life.node_id):
-                life.replication_fault = faults.get(life.node_id)
-                self.changes += 1
+        for node_state in self.node_states.values():
+            if node_state.replication_fault != faults.get(node_state.node_id):
+                node_state.replication_fault = faults.get(node_state.node_id)
+                self.change_count += 1
 
-    def is_over(self, incarnation: Incarnation) -> bool:
+    def has_exited(self, incarnation: Incarnation) -> bool:
         """Whether a local incarnation is known to have exited.
 
         An incarnation that predates this bus has exited once another process of the same node has started.
         """
-        life = self.lives.get(incarnation.node_id)
-        if life is None:
+        node_state = self.node_states.get(incarnation.node_id)
+        if node_state is None:
             return False
-        return incarnation.run_id in life.ended_runs or (life.has_begun and incarnation.run_id != life.run_id)
+        return incarnation.run_id in node_state.exited_run_ids or (
+            node_state.has_started and incarnation.run_id != node_state.run_id
+        )
 
-    def end_of(self, incarnation: Incarnation) -> RunEnd | None:
+    def final_position_of(self, incarnation: Incarnation) -> FinalPosition | None:
         """Return a local incarnation's final stream position, or None if it is alive or the position is
         unknown.
         """
-        life = self.lives.get(incarnation.node_id)
+        node_state = self.node_states.get(incarnation.node_id)
         return (
             None
-            if life is None
-            else next((each for each in life.ends if each.incarnation == incarnation), None)
+            if node_state is None
+            else next((each for each in node_state.final_positions if each.incarnation == incarnation), None)
         )
 
     def reports(self) -> tuple[IncarnationReport, ...]:
         """Return the reports on all current incarnations."""
-        return tuple(report for life in self.lives.values() if (report := life.report) is not None)
+        return tuple(
+            report for node_state in self.node_states.values() if (report := node_state.report) is not None
+        )
 
-    def _begin(self, life: NodeLife, run_id: str, pid: int) -> None:
-        if life.run_id != run_id:
-            if life.run_id is not None:
+    def _start_incarnation(self, node_state: LocalNodeState, run_id: str, pid: int) -> None:
+        if node_state.run_id != run_id:
+            if node_state.run_id is not None:
                 # The new process was able to bind the port, so the previous incarnation has exited.
-                life.ended_runs.append(life.run_id)
-            life.status, life.data, life.order, life.history = None, None, None, ""
-            life.is_spared = False
-            self.changes += 1
-        life.run_id, life.pid, life.silent_ms, life.has_begun = run_id, pid, 0, True
+                node_state.exited_run_ids.append(node_state.run_id)
+            node_state.status, node_state.data, node_state.clean_shutdown, node_state.replication_id = (
+                None,
+                None,
+                None,
+                "",
+            )
+            node_state.is_spared = False
+            self.change_count += 1
+        node_state.run_id, node_state.pid, node_state.unresponsive_ms, node_state.has_started = (
+            run_id,
+            pid,
+            0,
+            True,
+        )
 
-    def _change(self, life: NodeLife, health: Health, link: LinkState, unix_ms: int) -> None:
-        if (life.health, life.link) != (health, link):
-            life.health, life.link, life.changed_unix_ms = health, link, unix_ms
-            self.changes += 1
+    def _set_health(self, node_state: LocalNodeState, health: Health, link: LinkState, unix_ms: int) -> None:
+        if (node_state.health, node_state.link) != (health, link):
+            node_state.health, node_state.link, node_state.changed_unix_ms = health, link, unix_ms
+            self.change_count += 1
 
 
-def _in_order(incarnation: Incarnation, end: RunEnd | None, order: EndsInOrder | None) -> RunEnd | None:
+def _final_position(
+    incarnation: Incarnation, end: FinalPosition | None, clean_shutdown: CleanShutdown | None
+) -> FinalPosition | None:
     """Return an incarnation's final position, using the offset in its clean-shutdown notice if it sent
     one.
     """
-    if order is None:
+    if clean_shutdown is None:
         return end
-    return RunEnd(
+    return FinalPosition(
         incarnation=incarnation,
-        offset=order.offset,
-        counted_offset=order.offset if end is None else min(end.counted_offset, order.offset),
-        is_kept=order.is_kept,
+        offset=clean_shutdown.offset,
+        up_to_date_offset=clean_shutdown.offset
+        if end is None
+        else min(end.up_to_date_offset, clean_shutdown.offset),
+        is_persisted=clean_shutdown.is_persisted,
     )

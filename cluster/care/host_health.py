@@ -4,87 +4,89 @@ from collections.abc import Iterable
 
 import attrs
 
-from pycluster.cluster.charter.changes import SetHostOut
+from pycluster.cluster.charter.changes import SetHostFenced
 from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.peers import VoterReport
 
 
 @attrs.frozen(kw_only=True)
-class Verdict:
+class HostVerdict:
     """The host health that a quorum of voters agrees on.
 
     Attributes:
-        silent: Hosts that a quorum has had no contact with for the node timeout.
-        over: Fenced hosts whose last lease has expired.
+        unreachable: Hosts that a quorum has had no contact with for the node timeout.
+        lease_expired: Fenced hosts whose last lease has expired.
         changes: The map changes that fence unreachable hosts and unfence recovered ones.
     """
 
-    silent: frozenset[HostId]
-    over: frozenset[HostId]
-    changes: tuple[SetHostOut, ...]
+    unreachable: frozenset[HostId]
+    lease_expired: frozenset[HostId]
+    changes: tuple[SetHostFenced, ...]
 
 
 class HostHealth:
-    """Holds each voter's latest report and derives a `Verdict` from them."""
+    """Holds each voter's latest report and derives a `HostVerdict` from them."""
 
     def __init__(self) -> None:
         self._reports: dict[HostId, VoterReport] = {}
-        self._judged: tuple[ClusterMap, Verdict] | None = None
+        self._cached_verdict: tuple[ClusterMap, HostVerdict] | None = None
         """The cached verdict, valid until the cluster map or a voter's report changes."""
 
     def handle_report(self, voter: HostId, report: VoterReport) -> None:
         """Record a voter's latest report."""
         if self._reports.get(voter) != report:
-            self._reports[voter], self._judged = report, None
+            self._reports[voter], self._cached_verdict = report, None
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Discard all reports, because those received before this host became the coordinator may be
         stale.
         """
         self._reports.clear()
-        self._judged = None
+        self._cached_verdict = None
 
-    def judge(self, cluster_map: ClusterMap) -> Verdict:
+    def verdict(self, cluster_map: ClusterMap) -> HostVerdict:
         """Return the quorum's verdict on the hosts in the cluster map."""
-        if self._judged is None or self._judged[0] is not cluster_map:
-            self._judged = cluster_map, self._judge(cluster_map)
-        return self._judged[1]
+        if self._cached_verdict is None or self._cached_verdict[0] is not cluster_map:
+            self._cached_verdict = cluster_map, self._compute_verdict(cluster_map)
+        return self._cached_verdict[1]
 
-    def _judge(self, cluster_map: ClusterMap) -> Verdict:
+    def _compute_verdict(self, cluster_map: ClusterMap) -> HostVerdict:
         reports = {voter: each for voter, each in self._reports.items() if voter in cluster_map.voters}
 
-        def is_agreed(voters: Iterable[HostId]) -> bool:
-            return cluster_map.has_majority(set(voters))
+        def has_quorum(voters: Iterable[HostId]) -> bool:
+            return cluster_map.has_quorum(set(voters))
 
-        silent = {
+        unreachable = {
             host.host_id
             for host in cluster_map.hosts
-            if is_agreed(voter for voter, each in reports.items() if host.host_id in each.silent)
+            if has_quorum(voter for voter, each in reports.items() if host.host_id in each.unreachable)
         }
-        over = {
+        lease_expired = {
             host.host_id
             for host in cluster_map.hosts
-            if host.is_out
-            and is_agreed(
+            if host.is_fenced
+            and has_quorum(
                 voter
                 for voter, each in reports.items()
-                if host.host_id in each.over and each.version >= host.changed_version
+                if host.host_id in each.lease_expired and each.version >= host.fence_changed_version
             )
         }
         # Require a current report: a voter with an older map may omit a host without having had contact with
         # it.
-        heard = {
+        reachable = {
             host.host_id
             for host in cluster_map.hosts
-            if is_agreed(
+            if has_quorum(
                 voter
                 for voter, each in reports.items()
-                if host.host_id not in each.silent and each.version >= host.changed_version
+                if host.host_id not in each.unreachable and each.version >= host.fence_changed_version
             )
         }
         changes = tuple(
-            SetHostOut(host_id=host.host_id, is_out=not host.is_out)
+            SetHostFenced(host_id=host.host_id, is_fenced=not host.is_fenced)
             for host in cluster_map.hosts
-            if host.host_id in (heard if host.is_out else silent)
+            if host.host_id in (reachable if host.is_fenced else unreachable)
         )
-        return Verdict(silent=frozenset(silent), over=frozenset(over), changes=changes)
+        return HostVerdict(
+            unreachable=frozenset(unreachable), lease_expired=frozenset(lease_expired), changes=changes
+        )

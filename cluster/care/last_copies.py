@@ -8,11 +8,17 @@ before it has exited.
 
 from collections.abc import Mapping, Sequence
 
-from pycluster.cluster.care.health import NodeLife
+from pycluster.cluster.care.health import LocalNodeState
 from pycluster.cluster.care.run_table import IncarnationTable
-from pycluster.cluster.charter.charter import ClusterMap, Incarnation, MemberRecord, ShardRecord, names_of
-from pycluster.cluster.messages.peers import NodeNews
-from pycluster.cluster.rules import Rules
+from pycluster.cluster.charter.charter import (
+    ClusterMap,
+    Incarnation,
+    MemberRecord,
+    ShardRecord,
+    display_names,
+)
+from pycluster.cluster.messages.peers import NodeGossip
+from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import Health, LinkState, NodeId
 
 PRIMARY_SPARE_TIMEOUTS = 30
@@ -24,74 +30,91 @@ REPLICA_SPARE_TIMEOUTS = PRIMARY_SPARE_TIMEOUTS + 2
 last.
 """
 
-Lives = Mapping[NodeId, NodeLife | NodeNews]
+NodeStates = Mapping[NodeId, LocalNodeState | NodeGossip]
 
 
 def is_spared(
-    life: NodeLife, cluster_map: ClusterMap, lives: Lives, rules: Rules, *, has_lease: bool
+    node_state: LocalNodeState,
+    cluster_map: ClusterMap,
+    node_states: NodeStates,
+    rules: FailoverRules,
+    *,
+    needs_lease: bool,
 ) -> bool:
     """Whether a hung local node should be kept alive for now.
 
     Args:
-        life: The hung node.
+        node_state: The hung node.
         cluster_map: The cluster map, which names the incarnations that hold the shard's data.
-        lives: The health of the nodes of all hosts.
+        node_states: The health of the nodes of all hosts.
         rules: This host's failover rules.
-        has_lease: Whether this host's primaries need a lease.
+        needs_lease: Whether this host's primaries need a lease.
     """
-    shard = cluster_map.shard_of(life.node_id)
-    if shard is None or shard.leader is None or rules.files_first:
+    shard = cluster_map.shard_of(node_state.node_id)
+    if shard is None or shard.primary is None or rules.fsync_always:
         return False
-    if has_lease and life.link is not LinkState.CONNECTED:
-        # Until this node reports its entry version, it blocks the lease of the whole host; see `Deposed`.
+    if needs_lease and node_state.link is not LinkState.CONNECTED:
+        # Until this node reports its entry version, it blocks the lease of the whole host; see `DeposedPrimaries`.
         return False
-    if life.incarnation == shard.leader:
-        is_in_time = life.silent_ms < PRIMARY_SPARE_TIMEOUTS * rules.node_timeout_ms
-        return is_in_time and _is_primary_needed(life, shard, lives, rules)
-    is_in_time = life.silent_ms < REPLICA_SPARE_TIMEOUTS * rules.node_timeout_ms
-    return is_in_time and life.incarnation in shard.in_sync_set and not _responds(shard.leader, lives)
+    if node_state.incarnation == shard.primary:
+        is_within_limit = node_state.unresponsive_ms < PRIMARY_SPARE_TIMEOUTS * rules.node_timeout_ms
+        return is_within_limit and _is_primary_needed(node_state, shard, node_states, rules)
+    is_within_limit = node_state.unresponsive_ms < REPLICA_SPARE_TIMEOUTS * rules.node_timeout_ms
+    return (
+        is_within_limit
+        and node_state.incarnation in shard.in_sync_set
+        and not _is_responsive(shard.primary, node_states)
+    )
 
 
-def waits_for_spared(
+def spared_wait_reason(
     shard: ShardRecord, members: Sequence[MemberRecord], incarnations: IncarnationTable
 ) -> str:
     """Describe the spared nodes that a shard is waiting for, with the remedy. Empty if there are none."""
     reports = (
         incarnations.get(incarnation.node_id)
-        for incarnation in (shard.leader, *shard.in_sync_set)
+        for incarnation in (shard.primary, *shard.in_sync_set)
         if incarnation is not None
     )
     spared = [report.incarnation.node_id for report in reports if report is not None and report.is_spared]
     if not spared:
         return ""
-    names = names_of(members)
-    hang = "is" if len(spared) == 1 else "are"
+    names = display_names(members)
+    verb = "is" if len(spared) == 1 else "are"
     return (
-        f"{' or '.join(names[node_id] for node_id in spared)}, which {hang} not responding and may "
+        f"{' or '.join(names[node_id] for node_id in spared)}, which {verb} not responding and may "
         "hold the only current data; to recover now and risk losing recent writes, use `kill -9` "
         "or `restart --force`"
     )
 
 
-def _is_primary_needed(primary: NodeLife, shard: ShardRecord, lives: Lives, rules: Rules) -> bool:
+def _is_primary_needed(
+    primary: LocalNodeState, shard: ShardRecord, node_states: NodeStates, rules: FailoverRules
+) -> bool:
     """Whether no replica could be promoted now, and at least one in-sync replica is hung as well."""
-    responding = [incarnation for incarnation in shard.in_sync_set if _responds(incarnation, lives)]
+    responding = [
+        incarnation for incarnation in shard.in_sync_set if _is_responsive(incarnation, node_states)
+    ]
     # In acknowledged mode, the in-sync set has the acknowledged writes however far it lags otherwise.
-    counting = None if rules.ack_replicas or primary.data is None else primary.data.counting
-    if any(counting is None or incarnation.run_id in counting for incarnation in responding):
+    up_to_date = None if rules.ack_replicas or primary.data is None else primary.data.up_to_date_replicas
+    if any(up_to_date is None or incarnation.run_id in up_to_date for incarnation in responding):
         return False
     # Once the primary is spared, it stays spared even if the hung replica exits.
     return primary.is_spared or any(
-        _may_live(incarnation, lives) for incarnation in shard.in_sync_set if incarnation not in responding
+        _may_be_alive(incarnation, node_states)
+        for incarnation in shard.in_sync_set
+        if incarnation not in responding
     )
 
 
-def _may_live(incarnation: Incarnation, lives: Lives) -> bool:
-    return incarnation.node_id in lives and lives[incarnation.node_id].run_id == incarnation.run_id
+def _may_be_alive(incarnation: Incarnation, node_states: NodeStates) -> bool:
+    return (
+        incarnation.node_id in node_states and node_states[incarnation.node_id].run_id == incarnation.run_id
+    )
 
 
-def _responds(incarnation: Incarnation, lives: Lives) -> bool:
-    if not _may_live(incarnation, lives):
+def _is_responsive(incarnation: Incarnation, node_states: NodeStates) -> bool:
+    if not _may_be_alive(incarnation, node_states):
         return False
-    life = lives[incarnation.node_id]
-    return life.health is Health.ONLINE and not life.is_silent
+    node_state = node_states[incarnation.node_id]
+    return node_state.health is Health.ONLINE and not node_state.is_unresponsive

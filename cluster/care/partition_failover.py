@@ -15,20 +15,20 @@ from collections.abc import Mapping, Sequence
 
 import attrs
 
-from pycluster.cluster.care.candidates import look_at, with_acknowledged_writes
+from pycluster.cluster.care.candidates import collect_candidates, with_acknowledged_writes
 from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.care.succession import Decision
 from pycluster.cluster.charter.changes import PromotePrimary
 from pycluster.cluster.charter.charter import Incarnation, MemberRecord, ShardRecord
-from pycluster.cluster.messages.runs import NodeDirective, ProbeReport, RunData
-from pycluster.cluster.rules import Rules
+from pycluster.cluster.messages.runs import NodeDirective, ProbeReport, ReplicationState
+from pycluster.cluster.rules import FailoverRules
 
 PROBE_INTERVAL_MS = 500
 """The interval between probe rounds, and the delay of the first: after a failover, replicas need a moment to
 reconnect."""
 PROBE_AGE_MS_MAX = 3_000
 """Results of older probe rounds are ignored, so a delayed coordinator does not act on stale evidence."""
-ATTEMPT_MS = 5_000
+ATTEMPT_TIMEOUT_MS = 5_000
 """How long fencing the replicas and the primary may take before the old primary is committed again."""
 BACKOFF_FIRST_MS = 10_000
 BACKOFF_MAX_MS = 300_000
@@ -64,7 +64,7 @@ class PartitionFailover:
         shard: ShardRecord,
         members: Sequence[MemberRecord],
         incarnations: IncarnationTable,
-        rules: Rules,
+        rules: FailoverRules,
         *,
         now_ms: int,
     ) -> tuple[NodeDirective, ...]:
@@ -79,8 +79,8 @@ class PartitionFailover:
         targets = _targets(shard, nodes, in_sync, incarnations, rules, now_ms)
         if not targets:
             self._partitioned_since = None
-        elif self._partitioned_since is None or self._partitioned_since[0] != shard.leader:
-            self._partitioned_since = shard.leader, now_ms
+        elif self._partitioned_since is None or self._partitioned_since[0] != shard.primary:
+            self._partitioned_since = shard.primary, now_ms
         elif now_ms >= max(self._partitioned_since[1] + rules.node_timeout_ms, self._not_before_ms):
             self._begin(shard, targets, now_ms)
             return ()
@@ -98,37 +98,40 @@ class PartitionFailover:
         shard: ShardRecord,
         members: Sequence[MemberRecord],
         incarnations: IncarnationTable,
-        rules: Rules,
+        rules: FailoverRules,
         *,
         now_ms: int,
     ) -> Decision:
         """Advance the failover in progress by one step."""
-        attempt, leader, version = self._attempt, shard.leader, shard.entry_version
+        attempt, primary, version = self._attempt, shard.primary, shard.entry_version
         assert attempt is not None, "a failover is in progress"
-        assert leader is not None, "the shard's entry is unchanged since the failover began"
-        deadline_ms = attempt.began_ms + ATTEMPT_MS
+        assert primary is not None, "the shard's entry is unchanged since the failover began"
+        deadline_ms = attempt.began_ms + ATTEMPT_TIMEOUT_MS
         replicas = [member for member in members if member.node_id != shard.primary_id]
-        candidates = look_at(shard, replicas, incarnations, rules)
-        candidates = attrs.evolve(candidates, whole=(candidates.whole & attempt.targets) - candidates.barred)
-        if now_ms >= deadline_ms or not (candidates.whole or candidates.unasked):
-            # A later version of the entry releases the fenced replicas and resumes the primary.
-            return Decision(change=_enter(shard, leader, shard.in_sync_set))
-        directives = tuple(
-            NodeDirective(incarnation=report.incarnation, seal=version) for report in candidates.unasked
+        candidates = collect_candidates(shard, replicas, incarnations, rules)
+        candidates = attrs.evolve(
+            candidates, eligible=(candidates.eligible & attempt.targets) - candidates.barred
         )
-        if not candidates.whole:
+        if now_ms >= deadline_ms or not (candidates.eligible or candidates.pending):
+            # A later version of the entry releases the fenced replicas and resumes the primary.
+            return Decision(change=_promote(shard, primary, shard.in_sync_set))
+        directives = tuple(
+            NodeDirective(incarnation=report.incarnation, fence_version=version)
+            for report in candidates.pending
+        )
+        if not candidates.eligible:
             return Decision(directives=directives, wake_ms=deadline_ms)
-        if not _is_fenced(leader, version, incarnations):
+        if not _is_fenced(primary, version, incarnations):
             return Decision(
-                directives=(*directives, NodeDirective(incarnation=leader, pause=version)),
+                directives=(*directives, NodeDirective(incarnation=primary, pause_version=version)),
                 wake_ms=deadline_ms,
             )
         best = candidates.best(shard)
         # The old primary is left out of the in-sync set: its history may have diverged.
-        change = _enter(shard, best, candidates.beside(best, rules))
+        change = _promote(shard, best, candidates.initial_in_sync_set(best, rules))
         return Decision(
             change=change,
-            offsets={incarnation.node_id: data.offset for incarnation, data in candidates.shown.items()},
+            offsets={incarnation.node_id: data.offset for incarnation, data in candidates.reported.items()},
         )
 
     def _begin(self, shard: ShardRecord, targets: frozenset[Incarnation], now_ms: int) -> None:
@@ -142,26 +145,26 @@ class PartitionFailover:
 
 def _responsive(
     members: Sequence[MemberRecord], incarnations: IncarnationTable
-) -> dict[Incarnation, RunData]:
+) -> dict[Incarnation, ReplicationState]:
     """The incarnations of `members` that have loaded their files and do not hang."""
     reports = (incarnations.get(member.node_id) for member in members)
     return {
         each.incarnation: each.data
         for each in reports
-        if each is not None and each.is_connected and not each.is_silent and each.data is not None
+        if each is not None and each.is_connected and not each.is_unresponsive and each.data is not None
     }
 
 
 def _lacks_replicas(
     shard: ShardRecord,
     members: Sequence[MemberRecord],
-    nodes: Mapping[Incarnation, RunData],
+    nodes: Mapping[Incarnation, ReplicationState],
     in_sync: set[Incarnation],
-    rules: Rules,
+    rules: FailoverRules,
 ) -> bool:
     """Whether a responsive primary cannot acknowledge writes while a replica on another host is out of
     sync."""
-    if len(in_sync) >= rules.ack_replicas or shard.leader not in nodes or not shard.holds_data:
+    if len(in_sync) >= rules.ack_replicas or shard.primary not in nodes or not shard.holds_data:
         return False
     hosts = {member.node_id: member.host_id for member in members}
     return any(
@@ -171,33 +174,36 @@ def _lacks_replicas(
 
 def _targets(
     shard: ShardRecord,
-    nodes: Mapping[Incarnation, RunData],
+    nodes: Mapping[Incarnation, ReplicationState],
     in_sync: set[Incarnation],
     incarnations: IncarnationTable,
-    rules: Rules,
+    rules: FailoverRules,
     now_ms: int,
 ) -> frozenset[Incarnation]:
     """The replicas whose promotion would restore writes; empty unless the primary is unreachable."""
     probes = {
         incarnation: data.probe
         for incarnation, data in nodes.items()
-        if data.probe is not None and 0 <= now_ms - data.probe.number <= PROBE_AGE_MS_MAX
+        if data.probe is not None and 0 <= now_ms - data.probe.round <= PROBE_AGE_MS_MAX
     }
     if not _is_partitioned(shard, probes, in_sync, rules):
         return frozenset()
-    replicas = {incarnation: data for incarnation, data in nodes.items() if incarnation != shard.leader}
+    replicas = {incarnation: data for incarnation, data in nodes.items() if incarnation != shard.primary}
     # Only a forecast, as the replicas are not fenced yet. It avoids attempts that cannot succeed.
     complete = with_acknowledged_writes(shard, replicas, incarnations, rules)
     return frozenset(
         incarnation
         for incarnation in complete
-        if not (replicas[incarnation].refuses or replicas[incarnation].no_failover)
+        if not (replicas[incarnation].write_error or replicas[incarnation].no_failover)
         and sum(incarnation.node_id in probe.reachable for probe in probes.values()) >= rules.ack_replicas
     )
 
 
 def _is_partitioned(
-    shard: ShardRecord, probes: Mapping[Incarnation, ProbeReport], in_sync: set[Incarnation], rules: Rules
+    shard: ShardRecord,
+    probes: Mapping[Incarnation, ProbeReport],
+    in_sync: set[Incarnation],
+    rules: FailoverRules,
 ) -> bool:
     """Whether a replica has failed to connect to the primary, and too few replicas can connect."""
     connected = in_sync | {
@@ -210,11 +216,11 @@ def _is_partitioned(
 
 
 def _is_fenced(primary: Incarnation, entry_version: int, incarnations: IncarnationTable) -> bool:
-    report = incarnations.live(primary)
-    return report is not None and report.data is not None and report.data.pause == entry_version
+    report = incarnations.live_report(primary)
+    return report is not None and report.data is not None and report.data.pause_version == entry_version
 
 
-def _enter(
+def _promote(
     shard: ShardRecord, incarnation: Incarnation, in_sync_set: tuple[Incarnation, ...]
 ) -> PromotePrimary:
     return PromotePrimary(

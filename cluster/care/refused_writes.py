@@ -15,12 +15,12 @@ SETTLE_MS = 2_000
 too.
 """
 
-RETRY_MS = 30_000
+COOLDOWN_MS = 30_000
 """The minimum interval between such switchovers, because every replica's disk may be nearly full."""
 
 
 @attrs.define
-class RefusedWrites:
+class WriteErrorMonitor:
     """Decides when a shard should switch over because its primary refuses writes."""
 
     _refusing: Incarnation | None = None
@@ -36,21 +36,21 @@ class RefusedWrites:
         now_ms: int,
     ) -> bool:
         """Whether a switchover should start now. If True, the caller must start it."""
-        primary_report = None if shard.leader is None else incarnations.live(shard.leader)
-        able = (
+        primary_report = None if shard.primary is None else incarnations.live_report(shard.primary)
+        can_switch = (
             primary_report is not None
-            and _refuses(primary_report)
-            and any(map(_may_lead, incarnations.up_to_date_replicas(shard, members)))
+            and _refuses_writes(primary_report)
+            and any(map(_is_promotable, incarnations.up_to_date_replicas(shard, members)))
         )
-        if not able:
+        if not can_switch:
             self._refusing = self._due_ms = None
             return False
-        if self._due_ms is None or self._refusing != shard.leader:
-            self._refusing = shard.leader
+        if self._due_ms is None or self._refusing != shard.primary:
+            self._refusing = shard.primary
             self._due_ms = max(now_ms + SETTLE_MS, self._not_before_ms)
         if now_ms < self._due_ms:
             return False
-        self._due_ms, self._not_before_ms = None, now_ms + RETRY_MS
+        self._due_ms, self._not_before_ms = None, now_ms + COOLDOWN_MS
         return True
 
     def next_deadline_ms(self) -> int | None:
@@ -58,9 +58,9 @@ class RefusedWrites:
         return self._due_ms
 
 
-def _refuses(report: IncarnationReport) -> bool:
-    return report.data is not None and bool(report.data.refuses)
+def _refuses_writes(report: IncarnationReport) -> bool:
+    return report.data is not None and bool(report.data.write_error)
 
 
-def _may_lead(replica: IncarnationReport) -> bool:
-    return replica.data is not None and not (replica.data.refuses or replica.data.no_failover)
+def _is_promotable(replica: IncarnationReport) -> bool:
+    return replica.data is not None and not (replica.data.write_error or replica.data.no_failover)

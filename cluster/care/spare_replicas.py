@@ -12,36 +12,36 @@ from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
 from pycluster.cluster.view import NodeId, ShardId
 
-ALONE_MS = 5_000
+ORPHAN_TIMEOUT_MS = 5_000
 """How long a shard must be without a running replica before it receives one from another shard."""
-GIVES_FROM = 2
+DONOR_REPLICAS_MIN = 2
 """The minimum number of up-to-date replicas that a shard needs to donate one."""
 
 
 @attrs.frozen
-class Gift:
+class ReplicaReassignment:
     """A replica and the shard that it should move to."""
 
     node_id: NodeId
     shard_id: ShardId
 
 
-class SpareReplicas:
+class ReplicaBalancer:
     """Tracks how long shards have been orphaned, and chooses replicas for them."""
 
     def __init__(self) -> None:
-        self._alone_since_ms: dict[ShardId, int] = {}
+        self._orphaned_since_ms: dict[ShardId, int] = {}
         self._wake_ms: int | None = None
 
     def decide(
-        self, cluster_map: ClusterMap, incarnations: IncarnationTable, *, kept: int, now_ms: int
-    ) -> Gift | None:
+        self, cluster_map: ClusterMap, incarnations: IncarnationTable, *, min_replicas_kept: int, now_ms: int
+    ) -> ReplicaReassignment | None:
         """Choose a replica to move to an orphaned shard, or return None if no move is due.
 
         Args:
             cluster_map: The latest committed cluster map.
             incarnations: The reported state of all incarnations.
-            kept: The number of up-to-date replicas that the donor shard must keep.
+            min_replicas_kept: The number of up-to-date replicas that the donor shard must keep.
             now_ms: The monotonic time.
         """
         shards = {shard.shard_id: shard for shard in cluster_map.shards if not shard.plain_port}
@@ -53,28 +53,30 @@ class SpareReplicas:
             ]
             for shard_id, shard in shards.items()
         }
-        best = max(replicas, key=lambda shard_id: (len(replicas[shard_id]), shard_id), default="")
-        can_give = bool(best) and len(replicas[best]) >= max(kept + 1, GIVES_FROM)
-        alone = [
+        donor = max(replicas, key=lambda shard_id: (len(replicas[shard_id]), shard_id), default="")
+        can_donate = bool(donor) and len(replicas[donor]) >= max(min_replicas_kept + 1, DONOR_REPLICAS_MIN)
+        orphaned = [
             shard_id
             for shard_id, shard in shards.items()
-            if can_give
+            if can_donate
             and shard.slots
-            and shard.leader is not None
+            and shard.primary is not None
             and not has_replicas(cluster_map, shard, incarnations)
         ]
-        self._alone_since_ms = {each: self._alone_since_ms.get(each, now_ms) for each in alone}
-        due = [each for each in alone if now_ms - self._alone_since_ms[each] >= ALONE_MS]
-        self._wake_ms = _next_ms(self._alone_since_ms, now_ms)
+        self._orphaned_since_ms = {each: self._orphaned_since_ms.get(each, now_ms) for each in orphaned}
+        due = [each for each in orphaned if now_ms - self._orphaned_since_ms[each] >= ORPHAN_TIMEOUT_MS]
+        self._wake_ms = _next_ms(self._orphaned_since_ms, now_ms)
         if not due:
             return None
         # Move one replica at a time, so that the next choice sees the effect of this one.
-        taker = min(due)
-        self._alone_since_ms[taker] = now_ms
-        self._wake_ms = now_ms + ALONE_MS
-        primary_host = cluster_map.members_by_id[shards[taker].primary_id].host_id
-        hosts = {member.node_id: member.host_id for member in members[best]}
-        return Gift(min(replicas[best], key=lambda node_id: (hosts[node_id] == primary_host, node_id)), taker)
+        recipient = min(due)
+        self._orphaned_since_ms[recipient] = now_ms
+        self._wake_ms = now_ms + ORPHAN_TIMEOUT_MS
+        primary_host = cluster_map.members_by_id[shards[recipient].primary_id].host_id
+        hosts = {member.node_id: member.host_id for member in members[donor]}
+        return ReplicaReassignment(
+            min(replicas[donor], key=lambda node_id: (hosts[node_id] == primary_host, node_id)), recipient
+        )
 
     def next_deadline_ms(self) -> int | None:
         """Return when :meth:`decide` must next be called even if no event occurs."""
@@ -89,5 +91,5 @@ def has_replicas(cluster_map: ClusterMap, shard: ShardRecord, incarnations: Inca
 
 
 def _next_ms(since_ms: Mapping[ShardId, int], now_ms: int) -> int | None:
-    waits = [each + ALONE_MS for each in since_ms.values() if each + ALONE_MS > now_ms]
+    waits = [each + ORPHAN_TIMEOUT_MS for each in since_ms.values() if each + ORPHAN_TIMEOUT_MS > now_ms]
     return min(waits, default=None)

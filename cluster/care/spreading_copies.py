@@ -20,7 +20,7 @@ def primaries_to_replicate(cluster_map: ClusterMap, host_id: HostId, count: int)
     }
     chosen: list[NodeId] = []
     for _ in range(count if shards else 0):
-        neediest = min(
+        least_replicated = min(
             shards,
             key=lambda shard: (
                 hosts[shard.shard_id][host_id],
@@ -28,8 +28,8 @@ def primaries_to_replicate(cluster_map: ClusterMap, host_id: HostId, count: int)
                 hosts[shard.shard_id].total(),
             ),
         )
-        hosts[neediest.shard_id][host_id] += 1
-        chosen.append(neediest.primary_id)
+        hosts[least_replicated.shard_id][host_id] += 1
+        chosen.append(least_replicated.primary_id)
     return chosen
 
 

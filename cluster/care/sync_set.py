@@ -25,7 +25,7 @@ class InSyncSetTracker:
     """Tracks which replicas of one shard are lagging, and computes changes to its in-sync set."""
 
     def __init__(self) -> None:
-        self._absent_since_ms: dict[Incarnation, int] = {}
+        self._lagging_since_ms: dict[Incarnation, int] = {}
 
     def decide(
         self,
@@ -34,7 +34,7 @@ class InSyncSetTracker:
         members: Sequence[MemberRecord],
         *,
         ack_replicas: int,
-        absent_ms: int,
+        lag_timeout_ms: int,
         now_ms: int,
         leaving: NodeId | None = None,
     ) -> ChangeInSyncSet | NodeDirective | None:
@@ -45,42 +45,42 @@ class InSyncSetTracker:
             incarnations: The reported state of all incarnations.
             members: The nodes of the shard.
             ack_replicas: The number of replicas that must acknowledge a write; 0 in eventual mode.
-            absent_ms: How long a replica may lag or be disconnected before it is removed.
+            lag_timeout_ms: How long a replica may lag or be disconnected before it is removed.
             now_ms: The monotonic time.
             leaving: A node to remove from the set as soon as that is safe.
         """
-        present = {
+        up_to_date = {
             report.incarnation
             for report in incarnations.up_to_date_replicas(shard, members)
             if report.incarnation.node_id != leaving
         }
-        absent = [incarnation for incarnation in shard.in_sync_set if incarnation not in present]
+        lagging = [incarnation for incarnation in shard.in_sync_set if incarnation not in up_to_date]
         hosts = {member.node_id: member.host_id for member in members}
-        primary_report = None if shard.leader is None else incarnations.live(shard.leader)
-        if primary_report is None or primary_report.is_silent:
-            self._absent_since_ms.clear()
-        self._absent_since_ms = {
-            incarnation: self._absent_since_ms.get(incarnation, now_ms) for incarnation in absent
+        primary_report = None if shard.primary is None else incarnations.live_report(shard.primary)
+        if primary_report is None or primary_report.is_unresponsive:
+            self._lagging_since_ms.clear()
+        self._lagging_since_ms = {
+            incarnation: self._lagging_since_ms.get(incarnation, now_ms) for incarnation in lagging
         }
-        replaced = {incarnation.node_id for incarnation in present}
-        kept = {
+        replaced = {incarnation.node_id for incarnation in up_to_date}
+        retained = {
             incarnation
-            for incarnation in absent
+            for incarnation in lagging
             if incarnation.node_id not in (*replaced, leaving)
-            and now_ms - self._absent_since_ms[incarnation] < absent_ms
+            and now_ms - self._lagging_since_ms[incarnation] < lag_timeout_ms
         }
-        if ack_replicas and len(present) >= ack_replicas:
+        if ack_replicas and len(up_to_date) >= ack_replicas:
             # An exited incarnation cannot acknowledge writes, and enough other replicas remain.
-            kept = {
+            retained = {
                 incarnation
-                for incarnation in kept
-                if incarnations.may_live(incarnation, hosts[incarnation.node_id])
+                for incarnation in retained
+                if incarnations.may_be_alive(incarnation, hosts[incarnation.node_id])
             }
-        wanted = tuple(sorted(_abroad(present | kept, hosts, shard, ack_replicas)))
-        if wanted == shard.in_sync_set:
+        desired = tuple(sorted(_prefer_remote(up_to_date | retained, hosts, shard, ack_replicas)))
+        if desired == shard.in_sync_set:
             return None
         change = ChangeInSyncSet(
-            shard_id=shard.shard_id, entry_version=shard.entry_version, in_sync_set=wanted
+            shard_id=shard.shard_id, entry_version=shard.entry_version, in_sync_set=desired
         )
         if leaving is not None and not shard.holds_data:
             # The shard has no acknowledged write to protect, so the set may shrink below `ack_replicas`.
@@ -91,24 +91,28 @@ class InSyncSetTracker:
         # A set too small to acknowledge writes may belong to a new primary that holds the only copy of
         # earlier acknowledged writes. A replica must receive those writes before it joins.
         is_enough = len(shard.in_sync_set) >= ack_replicas
-        if not ack_replicas or (is_enough and set(wanted) >= set(shard.in_sync_set)):
+        if not ack_replicas or (is_enough and set(desired) >= set(shard.in_sync_set)):
             return change
-        if len(wanted) < ack_replicas or shard.leader is None:
+        if len(desired) < ack_replicas or shard.primary is None:
             return None
-        asked = tuple(incarnation.run_id for incarnation in wanted)
-        said = None if primary_report is None else primary_report.data
+        proposed_ids = tuple(incarnation.run_id for incarnation in desired)
+        primary_state = None if primary_report is None else primary_report.data
         # Earlier releases do not report which entry version their reply refers to (it is 0).
-        if said is not None and said.copies == asked and said.entry_version in (0, shard.entry_version):
+        if (
+            primary_state is not None
+            and primary_state.caught_up_set == proposed_ids
+            and primary_state.entry_version in (0, shard.entry_version)
+        ):
             return change
-        return NodeDirective(incarnation=shard.leader, copies=asked)
+        return NodeDirective(incarnation=shard.primary, proposed_in_sync_set=proposed_ids)
 
-    def next_deadline_ms(self, absent_ms: int) -> int | None:
+    def next_deadline_ms(self, lag_timeout_ms: int) -> int | None:
         """Return when the first lagging replica becomes due for removal."""
-        first_ms = min(self._absent_since_ms.values(), default=None)
-        return None if first_ms is None else first_ms + absent_ms
+        first_ms = min(self._lagging_since_ms.values(), default=None)
+        return None if first_ms is None else first_ms + lag_timeout_ms
 
 
-def stands_back(cluster_map: ClusterMap, member: MemberRecord) -> bool:
+def is_colocated_standby(cluster_map: ClusterMap, member: MemberRecord) -> bool:
     """Whether a member may be up to date yet excluded from the in-sync set, because it shares the primary's
     host and replicas on other hosts acknowledge the writes.
     """
@@ -118,7 +122,7 @@ def stands_back(cluster_map: ClusterMap, member: MemberRecord) -> bool:
     return bool(hosts) and member.host_id == primary_host not in hosts
 
 
-def _abroad(
+def _prefer_remote(
     incarnations: set[Incarnation], hosts: Mapping[NodeId, HostId], shard: ShardRecord, ack_replicas: int
 ) -> set[Incarnation]:
     """Return the incarnations that should acknowledge writes: those not on the primary's host, if there are

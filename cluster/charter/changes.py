@@ -19,7 +19,7 @@ from pycluster.cluster.charter.charter import (
 from pycluster.cluster.view import NodeId, ShardId
 
 
-class ChangeRefusedError(Exception):
+class ChangeRejectedError(Exception):
     """A change cannot be applied to the current cluster map. The message gives the reason."""
 
 
@@ -33,29 +33,31 @@ class Change(Protocol):
             draft: The next map version, including the earlier changes of the same batch.
 
         Raises:
-            ChangeRefusedError: the change conflicts with `draft`.
+            ChangeRejectedError: the change conflicts with `draft`.
         """
 
 
-def amend(cluster_map: ClusterMap, changes: Iterable[Change]) -> tuple[ClusterMap, list[tuple[Change, str]]]:
+def apply_changes(
+    cluster_map: ClusterMap, changes: Iterable[Change]
+) -> tuple[ClusterMap, list[tuple[Change, str]]]:
     """Apply a batch of changes. Return the next map version and the rejected changes with their reasons.
 
     If nothing changes, the same map object is returned. The exception is the version after a change of
     voters, which is always created because it ends the joint quorum with the previous voters.
     """
-    draft = attrs.evolve(cluster_map, version=cluster_map.version + 1, voters_before=cluster_map.voters)
-    first, refused = draft, []
+    draft = attrs.evolve(cluster_map, version=cluster_map.version + 1, previous_voters=cluster_map.voters)
+    first, rejected = draft, []
     for change in changes:
         try:
             draft = change.apply(draft)
-        except ChangeRefusedError as exc:
-            refused.append((change, str(exc)))
-    is_settled = cluster_map.voters_before == cluster_map.voters
-    return (cluster_map if draft == first and is_settled else draft), refused
+        except ChangeRejectedError as exc:
+            rejected.append((change, str(exc)))
+    is_settled = cluster_map.previous_voters == cluster_map.voters
+    return (cluster_map if draft == first and is_settled else draft), rejected
 
 
 @attrs.frozen
-class Together:
+class AtomicChanges:
     """An atomic group of changes: they are applied in order, and either all succeed or none does."""
 
     changes: tuple[Change, ...]
@@ -76,9 +78,9 @@ class PromotePrimary:
     in_sync_set: tuple[Incarnation, ...] = ()
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        shard = _current(draft, self.shard_id, self.entry_version)
+        shard = _shard_at_version(draft, self.shard_id, self.entry_version)
         _check_members(draft, shard, (self.incarnation, *self.in_sync_set))
-        entered = attrs.evolve(
+        updated = attrs.evolve(
             shard,
             config_epoch=shard.config_epoch
             if shard.primary_id == self.incarnation.node_id
@@ -88,11 +90,11 @@ class PromotePrimary:
             in_sync_set=tuple(sorted(self.in_sync_set)),
             is_new=False,
         )
-        if shard.leader != self.incarnation:
+        if shard.primary != self.incarnation:
             # A migration runs between two specific primaries, so it cannot survive the replacement of either.
-            draft, entered = _without_imports(draft, entered)
+            draft, updated = _without_imports(draft, updated)
         # Bump the entry version even if the primary is unchanged: that releases paused and fenced nodes.
-        return with_shard(draft, attrs.evolve(entered, entry_version=draft.version))
+        return with_shard(draft, attrs.evolve(updated, entry_version=draft.version))
 
 
 @attrs.frozen(kw_only=True)
@@ -104,7 +106,7 @@ class ChangeInSyncSet:
     in_sync_set: tuple[Incarnation, ...]
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        shard = _current(draft, self.shard_id, self.entry_version)
+        shard = _shard_at_version(draft, self.shard_id, self.entry_version)
         _check_members(draft, shard, self.in_sync_set)
         return with_shard(draft, attrs.evolve(shard, in_sync_set=tuple(sorted(self.in_sync_set))))
 
@@ -118,7 +120,7 @@ class ChangeMemberAddress:
     def apply(self, draft: ClusterMap) -> ClusterMap:
         known = draft.members_by_id.get(self.member.node_id)
         if known is None or (known.shard_id, known.host_id) != (self.member.shard_id, self.member.host_id):
-            raise ChangeRefusedError(
+            raise ChangeRejectedError(
                 f"node {self.member.node_id} is not a member of the expected shard and host"
             )
         members = (self.member if each is known else each for each in draft.members)
@@ -133,14 +135,14 @@ class MoveMember:
     shard_id: ShardId
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        left, joined = draft.shard_of(self.node_id), draft.shards_by_id.get(self.shard_id)
-        if left is None or joined is None:
-            raise ChangeRefusedError(f"node {self.node_id} or shard {self.shard_id} does not exist")
-        if left is joined:
-            raise ChangeRefusedError(f"node {self.node_id} is already in shard {self.shard_id}")
-        if self.node_id in (left.primary_id, *(incarnation.node_id for incarnation in left.in_sync_set)):
-            raise ChangeRefusedError(
-                f"node {self.node_id} is still the primary or an in-sync replica of shard {left.shard_id}"
+        source, target = draft.shard_of(self.node_id), draft.shards_by_id.get(self.shard_id)
+        if source is None or target is None:
+            raise ChangeRejectedError(f"node {self.node_id} or shard {self.shard_id} does not exist")
+        if source is target:
+            raise ChangeRejectedError(f"node {self.node_id} is already in shard {self.shard_id}")
+        if self.node_id in (source.primary_id, *(incarnation.node_id for incarnation in source.in_sync_set)):
+            raise ChangeRejectedError(
+                f"node {self.node_id} is still the primary or an in-sync replica of shard {source.shard_id}"
             )
         members = (
             attrs.evolve(each, shard_id=self.shard_id) if each.node_id == self.node_id else each
@@ -149,28 +151,28 @@ class MoveMember:
         # Nodes compare entry versions, so the destination's entry must be newer than the one that the node
         # knows.
         shards = (
-            attrs.evolve(each, entry_version=draft.version) if each in (left, joined) else each
+            attrs.evolve(each, entry_version=draft.version) if each in (source, target) else each
             for each in draft.shards
         )
         return attrs.evolve(draft, members=tuple(members), shards=tuple(shards))
 
 
 @attrs.frozen(kw_only=True)
-class SetHostOut:
+class SetHostFenced:
     """Fence or unfence a host. Voters do not renew the lease of a fenced host."""
 
     host_id: HostId
-    is_out: bool
+    is_fenced: bool
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         host = draft.hosts_by_id.get(self.host_id)
         if host is None:
-            raise ChangeRefusedError(f"host {self.host_id} is not part of the cluster")
-        if host.is_out == self.is_out:
-            raise ChangeRefusedError(
-                f"host {self.host_id} is already {'fenced' if self.is_out else 'unfenced'}"
+            raise ChangeRejectedError(f"host {self.host_id} is not part of the cluster")
+        if host.is_fenced == self.is_fenced:
+            raise ChangeRejectedError(
+                f"host {self.host_id} is already {'fenced' if self.is_fenced else 'unfenced'}"
             )
-        changed = attrs.evolve(host, is_out=self.is_out, changed_version=draft.version)
+        changed = attrs.evolve(host, is_fenced=self.is_fenced, fence_changed_version=draft.version)
         return attrs.evolve(draft, hosts=tuple(changed if each is host else each for each in draft.hosts))
 
 
@@ -182,7 +184,7 @@ class AddHost:
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         if self.host.host_id in draft.hosts_by_id:
-            raise ChangeRefusedError(f"host {self.host.host_id} is already part of the cluster")
+            raise ChangeRejectedError(f"host {self.host.host_id} is already part of the cluster")
         return attrs.evolve(draft, hosts=(*draft.hosts, self.host))
 
 
@@ -191,36 +193,38 @@ class ChangeVoter:
     """Add one host to the voters, or remove one."""
 
     host_id: HostId
-    votes: bool
+    is_voter: bool
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        if draft.voters != draft.voters_before:
-            raise ChangeRefusedError("only one voter can be added or removed at a time")
-        if (self.host_id in draft.voters) == self.votes:
-            raise ChangeRefusedError(f"host {self.host_id} is {'already' if self.votes else 'not'} a voter")
+        if draft.voters != draft.previous_voters:
+            raise ChangeRejectedError("only one voter can be added or removed at a time")
+        if (self.host_id in draft.voters) == self.is_voter:
+            raise ChangeRejectedError(
+                f"host {self.host_id} is {'already' if self.is_voter else 'not'} a voter"
+            )
         if self.host_id not in draft.hosts_by_id:
-            raise ChangeRefusedError(f"host {self.host_id} is not part of the cluster")
+            raise ChangeRejectedError(f"host {self.host_id} is not part of the cluster")
         voters = {*draft.voters} ^ {self.host_id}
         try:
             return attrs.evolve(draft, voters=tuple(sorted(voters)), voters_version=draft.version)
         except ValueError as exc:
-            raise ChangeRefusedError(str(exc)) from exc
+            raise ChangeRejectedError(str(exc)) from exc
 
 
 @attrs.frozen
-class SettleVoters:
+class LeaveJointQuorum:
     """A no-op that forces the version after a change of voters, which ends the joint quorum."""
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         return draft
 
 
-def _current(draft: ClusterMap, shard_id: ShardId, entry_version: int) -> ShardRecord:
+def _shard_at_version(draft: ClusterMap, shard_id: ShardId, entry_version: int) -> ShardRecord:
     shard = draft.shards_by_id.get(shard_id)
     if shard is None:
-        raise ChangeRefusedError(f"shard {shard_id} does not exist")
+        raise ChangeRejectedError(f"shard {shard_id} does not exist")
     if shard.entry_version != entry_version:
-        raise ChangeRefusedError(
+        raise ChangeRejectedError(
             f"shard {shard_id} was changed concurrently, in version {shard.entry_version}"
         )
     return shard
@@ -230,29 +234,29 @@ def _check_members(draft: ClusterMap, shard: ShardRecord, incarnations: Iterable
     for incarnation in incarnations:
         member = draft.members_by_id.get(incarnation.node_id)
         if member is None or member.shard_id != shard.shard_id:
-            raise ChangeRefusedError(f"node {incarnation.node_id} is not a member of shard {shard.shard_id}")
+            raise ChangeRejectedError(f"node {incarnation.node_id} is not a member of shard {shard.shard_id}")
 
 
 def with_shard(draft: ClusterMap, shard: ShardRecord) -> ClusterMap:
     """Return `draft` with one shard's record replaced, and its entry version bumped if the record differs.
 
     Raises:
-        ChangeRefusedError: the record conflicts with the other shards.
+        ChangeRejectedError: the record conflicts with the other shards.
     """
     known = draft.shards_by_id[shard.shard_id]
     if shard == known:
         return draft
-    entered = attrs.evolve(shard, entry_version=draft.version)
+    updated = attrs.evolve(shard, entry_version=draft.version)
     try:
-        return attrs.evolve(draft, shards=tuple(entered if each is known else each for each in draft.shards))
+        return attrs.evolve(draft, shards=tuple(updated if each is known else each for each in draft.shards))
     except ValueError as exc:
-        raise ChangeRefusedError(str(exc)) from exc
+        raise ChangeRejectedError(str(exc)) from exc
 
 
 def _without_imports(draft: ClusterMap, shard: ShardRecord) -> tuple[ClusterMap, ShardRecord]:
     """Abort all imports into and out of a shard."""
     for other in draft.shards:
-        kept = tuple(each for each in other.imports if each.source != shard.shard_id)
-        if other.shard_id != shard.shard_id and kept != other.imports:
-            draft = with_shard(draft, attrs.evolve(other, imports=kept))
+        remaining = tuple(each for each in other.imports if each.source != shard.shard_id)
+        if other.shard_id != shard.shard_id and remaining != other.imports:
+            draft = with_shard(draft, attrs.evolve(other, imports=remaining))
     return draft, attrs.evolve(shard, imports=())

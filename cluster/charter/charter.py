@@ -16,7 +16,7 @@ import cbor2
 from attrs.validators import instance_of, optional
 
 from pycluster.cluster.charter.common_settings import NO_SETTINGS, ClusterSettings
-from pycluster.cluster.slots import SlotRange, are_normal, are_within, first_overlap
+from pycluster.cluster.slots import SlotRange, are_normalized, are_within, first_overlap
 from pycluster.cluster.view import (
     NODE_COUNT_MAX,
     NodeId,
@@ -48,7 +48,7 @@ class Incarnation:
 
 
 @attrs.frozen
-class _Entry:
+class _Record:
     """The base class of cluster map records. Unchanged records are shared between map versions."""
 
     @cached_property
@@ -57,25 +57,26 @@ class _Entry:
         return _digest(cbor2.dumps(to_plain(self)))
 
 
+@wire_names(is_fenced="is_out", fence_changed_version="changed_version")
 @attrs.frozen(kw_only=True)
-class HostRecord(_Entry):
+class HostRecord(_Record):
     """A host: one bus with its nodes.
 
     Attributes:
-        is_out: The host is fenced: no voter renews its lease, so that its primaries can be replaced.
-        changed_version: The map version that last changed `is_out`. The host gets no lease until it has
+        is_fenced: The host is fenced: no voter renews its lease, so that its primaries can be replaced.
+        fence_changed_version: The map version that last changed `is_fenced`. The host gets no lease until it has
             applied this version.
     """
 
     host_id: HostId = attrs.field(validator=is_hex_id)
     bus_host: str = attrs.field(default="", validator=is_host)
     bus_port: int = attrs.field(default=0, validator=is_port)
-    is_out: bool = False
-    changed_version: int = attrs.field(default=0, validator=is_counter)
+    is_fenced: bool = False
+    fence_changed_version: int = attrs.field(default=0, validator=is_counter)
 
 
 @attrs.frozen(kw_only=True)
-class MemberRecord(_Entry):
+class MemberRecord(_Record):
     """A node: its host, its shard, and its addresses for clients and for other hosts."""
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -90,7 +91,7 @@ class MemberRecord(_Entry):
 
 @wire_names(primary_id="owner", primary_run_id="owner_run", in_sync_set="sync_set")
 @attrs.frozen(kw_only=True)
-class ShardRecord(_Entry):
+class ShardRecord(_Record):
     """A shard's entry in the cluster map. A shard serves either a set of slots or a plain port.
 
     Attributes:
@@ -127,7 +128,7 @@ class ShardRecord(_Entry):
     def __attrs_post_init__(self) -> None:
         if self.plain_port and (self.slots or self.imports or self.open_slots):
             raise ValueError(f"shard {self.shard_id} cannot have both slots and a plain port")
-        if not are_normal(self.slots):
+        if not are_normalized(self.slots):
             raise ValueError(f"slot ranges of shard {self.shard_id} overlap, are adjacent or are not sorted")
         if any(left.slot >= right.slot for left, right in pairwise(self.open_slots)):
             raise ValueError(f"open slots of shard {self.shard_id} are not in strictly ascending order")
@@ -138,7 +139,7 @@ class ShardRecord(_Entry):
             )
 
     @cached_property
-    def leader(self) -> Incarnation | None:
+    def primary(self) -> Incarnation | None:
         """The incarnation that may accept writes, or None if there is none."""
         return (
             None
@@ -152,21 +153,22 @@ class ShardRecord(_Entry):
         return bool(self.slots or self.plain_port or self.imports or self.open_slots)
 
     @property
-    def title(self) -> str:
+    def display_name(self) -> str:
         """The shard's display name, such as `0-5460`, `no slots` or `port 6379`."""
         return f"port {self.plain_port}" if self.plain_port else " ".join(map(str, self.slots)) or "no slots"
 
 
+@wire_names(previous_voters="voters_before", settings="common")
 @attrs.frozen(kw_only=True)
 class ClusterMap:
     """One version of the cluster map.
 
     Attributes:
         voters: The hosts that act as Paxos acceptors.
-        voters_before: The voters of the previous version. A quorum needs a majority of both sets (a joint
+        previous_voters: The voters of the previous version. A quorum needs a majority of both sets (a joint
             quorum).
         voters_version: The map version that last changed the voters.
-        common: The cluster-wide settings, which apply to all nodes.
+        settings: The cluster-wide settings, which apply to all nodes.
 
     Raises:
         ValueError: an id is duplicated or unknown, a slot or plain port has two owners, or an epoch exceeds
@@ -176,12 +178,12 @@ class ClusterMap:
     cluster_id: str = attrs.field(validator=is_hex_id)
     version: int = attrs.field(validator=is_counter)
     voters: tuple[HostId, ...]
-    voters_before: tuple[HostId, ...]
+    previous_voters: tuple[HostId, ...]
     voters_version: int = attrs.field(default=0, validator=is_counter)
     hosts: tuple[HostRecord, ...]
     members: tuple[MemberRecord, ...]
     shards: tuple[ShardRecord, ...]
-    common: ClusterSettings = attrs.field(default=NO_SETTINGS, metadata={LATER: True})
+    settings: ClusterSettings = attrs.field(default=NO_SETTINGS, metadata={LATER: True})
 
     def __attrs_post_init__(self) -> None:
         if len(self.members) > NODE_COUNT_MAX:
@@ -207,7 +209,7 @@ class ClusterMap:
         plain_ports = [shard.plain_port for shard in self.shards if shard.plain_port]
         if len(set(plain_ports)) != len(plain_ports):
             raise ValueError("a plain port has two owners")
-        self._check_moving_slots()
+        self._check_migrating_slots()
 
     def _check_shard(self, shard: ShardRecord) -> None:
         if max(shard.config_epoch, shard.entry_version) > self.version:
@@ -219,7 +221,7 @@ class ClusterMap:
             if member is None or member.shard_id != shard.shard_id:
                 raise ValueError(f"node {node_id} is not a member of shard {shard.shard_id}")
 
-    def _check_moving_slots(self) -> None:
+    def _check_migrating_slots(self) -> None:
         """Check that imported and open slots belong to the right shards, and that no slot is in two
         migrations.
         """
@@ -245,18 +247,18 @@ class ClusterMap:
     @cached_property
     def digest(self) -> bytes:
         """The digest of the complete map. Equal maps have the same digest on every host."""
-        numbers = (self.cluster_id, self.version, self.voters, self.voters_before, self.voters_version)
+        numbers = (self.cluster_id, self.version, self.voters, self.previous_voters, self.voters_version)
         counts = (len(self.hosts), len(self.members), len(self.shards))
         entries = (*self.hosts, *self.members, *self.shards)
         # Earlier releases have no cluster-wide settings, so the digest matches theirs until settings are
         # used.
-        common = self.common.data if self.has_settings else b""
-        return _digest(cbor2.dumps((numbers, counts)) + b"".join(each.digest for each in entries) + common)
+        settings = self.settings.encoded if self.has_settings else b""
+        return _digest(cbor2.dumps((numbers, counts)) + b"".join(each.digest for each in entries) + settings)
 
     @property
     def has_settings(self) -> bool:
         """Whether a cluster-wide setting has ever been set."""
-        return self.common.version > 0
+        return self.settings.version > 0
 
     @cached_property
     def hosts_by_id(self) -> Mapping[HostId, HostRecord]:
@@ -281,25 +283,25 @@ class ClusterMap:
     @cached_property
     def names(self) -> Mapping[NodeId, str]:
         """The display name of each member, by node id."""
-        return MappingProxyType(names_of(self.members))
+        return MappingProxyType(display_names(self.members))
 
     def shard_of(self, node_id: NodeId) -> ShardRecord | None:
         """Return a member's shard, or None if the node is not a member."""
         member = self.members_by_id.get(node_id)
         return None if member is None else self.shards_by_id[member.shard_id]
 
-    def has_majority(self, hosts: frozenset[HostId] | set[HostId]) -> bool:
+    def has_quorum(self, hosts: frozenset[HostId] | set[HostId]) -> bool:
         """Whether `hosts` form a joint quorum: a majority of both the current and the previous voters."""
         return all(
-            2 * len(hosts.intersection(each)) > len(each) for each in (self.voters, self.voters_before)
+            2 * len(hosts.intersection(each)) > len(each) for each in (self.voters, self.previous_voters)
         )
 
 
-def names_of(members: Collection[MemberRecord]) -> dict[NodeId, str]:
+def display_names(members: Collection[MemberRecord]) -> dict[NodeId, str]:
     """Return display names by node id. If the nodes span several hosts, the names are `HOST:PORT`."""
-    are_apart = len({member.host_id for member in members}) > 1
+    spans_hosts = len({member.host_id for member in members}) > 1
     return {
-        member.node_id: f"{member.host}:{member.port}" if are_apart else member.name for member in members
+        member.node_id: f"{member.host}:{member.port}" if spans_hosts else member.name for member in members
     }
 
 

@@ -46,7 +46,7 @@ class ClusterSettings:
             raise ValueError(f"cluster-wide settings can total at most {CHARS_MAX} characters, not {chars}")
 
     @cached_property
-    def data(self) -> bytes:
+    def encoded(self) -> bytes:
         """The CBOR encoding. Equal settings have the same encoding on every host."""
         return cbor2.dumps(to_plain(self))
 

@@ -2,7 +2,7 @@
 
 import attrs
 
-from pycluster.cluster.charter.changes import ChangeRefusedError
+from pycluster.cluster.charter.changes import ChangeRejectedError
 from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.view import is_host, is_port
 
@@ -18,7 +18,7 @@ class ChangeHostAddress:
     def apply(self, draft: ClusterMap) -> ClusterMap:
         host = draft.hosts_by_id.get(self.host_id)
         if host is None:
-            raise ChangeRefusedError(f"host {self.host_id} is not part of the cluster")
+            raise ChangeRejectedError(f"host {self.host_id} is not part of the cluster")
         moved = attrs.evolve(host, bus_host=self.bus_host, bus_port=self.bus_port)
         return attrs.evolve(draft, hosts=tuple(moved if each is host else each for each in draft.hosts))
 
@@ -32,11 +32,11 @@ class RemoveHost:
     def apply(self, draft: ClusterMap) -> ClusterMap:
         host = draft.hosts_by_id.get(self.host_id)
         if host is None:
-            raise ChangeRefusedError(f"host {self.host_id} is not part of the cluster")
-        if not host.is_out:
-            raise ChangeRefusedError(f"host {self.host_id:.8} is not lost: it was reachable a moment ago")
-        if self.host_id in (*draft.voters, *draft.voters_before):
-            raise ChangeRefusedError(f"host {self.host_id:.8} is still a voter")
+            raise ChangeRejectedError(f"host {self.host_id} is not part of the cluster")
+        if not host.is_fenced:
+            raise ChangeRejectedError(f"host {self.host_id:.8} is not lost: it was reachable a moment ago")
+        if self.host_id in (*draft.voters, *draft.previous_voters):
+            raise ChangeRejectedError(f"host {self.host_id:.8} is still a voter")
         leaving = {member.node_id for member in draft.members if member.host_id == self.host_id}
         members = tuple(member for member in draft.members if member.node_id not in leaving)
         staying = {member.shard_id for member in members}
@@ -44,19 +44,19 @@ class RemoveHost:
         for shard in draft.shards:
             if shard.shard_id not in staying:
                 if shard.slots or shard.plain_port:
-                    raise ChangeRefusedError(f"{shard.title}: no other host has this data")
+                    raise ChangeRejectedError(f"{shard.display_name}: no other host has this data")
                 continue
             if leaving.intersection(
                 (shard.primary_id, *(incarnation.node_id for incarnation in shard.in_sync_set))
             ):
-                raise ChangeRefusedError(
-                    f"{shard.title}: host {self.host_id:.8} still has the primary or an in-sync "
+                raise ChangeRejectedError(
+                    f"{shard.display_name}: host {self.host_id:.8} still has the primary or an in-sync "
                     "replica, whose data may be needed"
                 )
-            is_smaller = any(each.node_id in leaving for each in draft.members_by_shard[shard.shard_id])
-            shards.append(attrs.evolve(shard, entry_version=draft.version) if is_smaller else shard)
+            loses_members = any(each.node_id in leaving for each in draft.members_by_shard[shard.shard_id])
+            shards.append(attrs.evolve(shard, entry_version=draft.version) if loses_members else shard)
         if not shards:
-            raise ChangeRefusedError("no other host has nodes")
+            raise ChangeRejectedError("no other host has nodes")
         return attrs.evolve(
             draft,
             hosts=tuple(each for each in draft.hosts if each is not host),

@@ -2,7 +2,7 @@
 
 import attrs
 
-from pycluster.cluster.charter.changes import ChangeRefusedError
+from pycluster.cluster.charter.changes import ChangeRejectedError
 from pycluster.cluster.charter.charter import ClusterMap, MemberRecord, ShardRecord
 from pycluster.cluster.view import NodeId, ShardId, is_port
 from pycluster.cluster.wire import LATER
@@ -23,9 +23,9 @@ class AddMember:
     def apply(self, draft: ClusterMap) -> ClusterMap:
         member, shards = self.member, draft.shards
         if member.node_id in draft.members_by_id:
-            raise ChangeRefusedError(f"node {member.node_id} is already a member")
+            raise ChangeRejectedError(f"node {member.node_id} is already a member")
         if member.shard_id not in draft.shards_by_id:
-            begun = ShardRecord(
+            new_shard = ShardRecord(
                 shard_id=member.shard_id,
                 slots=(),
                 config_epoch=draft.version,
@@ -34,11 +34,11 @@ class AddMember:
                 is_new=True,
                 plain_port=self.plain_port,
             )
-            shards = (*shards, begun)
+            shards = (*shards, new_shard)
         try:
             return attrs.evolve(draft, members=(*draft.members, member), shards=shards)
         except ValueError as exc:
-            raise ChangeRefusedError(str(exc)) from exc
+            raise ChangeRejectedError(str(exc)) from exc
 
 
 @attrs.frozen(kw_only=True)
@@ -50,9 +50,9 @@ class RemoveMember:
     def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = draft.shard_of(self.node_id)
         if shard is None:
-            raise ChangeRefusedError(f"node {self.node_id} is not a member")
+            raise ChangeRejectedError(f"node {self.node_id} is not a member")
         if self.node_id in (shard.primary_id, *(incarnation.node_id for incarnation in shard.in_sync_set)):
-            raise ChangeRefusedError(
+            raise ChangeRejectedError(
                 f"node {self.node_id} is still the primary or an in-sync replica of shard {shard.shard_id}"
             )
         return attrs.evolve(
@@ -81,11 +81,11 @@ class RemoveShard:
     def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = draft.shards_by_id.get(self.shard_id)
         if shard is None:
-            raise ChangeRefusedError(f"shard {self.shard_id} does not exist")
+            raise ChangeRejectedError(f"shard {self.shard_id} does not exist")
         if shard.slots or (shard.plain_port and not self.drops_data):
-            raise ChangeRefusedError(f"shard {self.shard_id} still holds {shard.title}")
+            raise ChangeRejectedError(f"shard {self.shard_id} still holds {shard.display_name}")
         if len(draft.shards) == 1:
-            raise ChangeRefusedError("the last shard cannot be removed")
+            raise ChangeRejectedError("the last shard cannot be removed")
         return attrs.evolve(
             draft,
             members=tuple(each for each in draft.members if each.shard_id != self.shard_id),

@@ -9,12 +9,12 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 import attrs
 from attrs.validators import ge
 
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, bits_of, compress, ranges_of
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress, from_bitset, to_bitset
 from pycluster.cluster.view import ShardId
 
-ALIKE: Sequence[int] = (1,) * SLOT_COUNT
+UNIFORM_COSTS: Sequence[int] = (1,) * SLOT_COUNT
 """The same cost for every slot."""
-HOT = 8
+HOT_SLOT_FACTOR = 8
 """A slot that costs more than this multiple of the average is moved individually. Other slots move together
 with their neighbours, which keeps the number of ranges per shard low.
 """
@@ -45,12 +45,12 @@ class Transfer:
         return sum(map(len, self.slots))
 
 
-class NoTakerError(ValueError):
+class NoRecipientError(ValueError):
     """No remaining shard can receive the slots."""
 
 
 def rebalance(
-    shards: Collection[WeightedShard], costs: Sequence[int] = ALIKE, *, tolerance: float = 0.0
+    shards: Collection[WeightedShard], costs: Sequence[int] = UNIFORM_COSTS, *, tolerance: float = 0.0
 ) -> tuple[Transfer, ...]:
     """Plan the transfers that give each shard its share.
 
@@ -63,144 +63,150 @@ def rebalance(
             costs are never exactly even.
 
     Raises:
-        NoTakerError: all weights are 0.
+        NoRecipientError: all weights are 0.
     """
     planned = list(shards)
     # A shard that receives a hot slot may exceed its share, and sheds other slots in the next pass.
     for _ in range(PASSES_MAX):
-        if not (transfers := _plan(planned, costs, tolerance)):
+        if not (transfers := _plan_pass(planned, costs, tolerance)):
             break
-        planned = _after(planned, transfers)
-    return _between(shards, planned)
+        planned = _apply_transfers(planned, transfers)
+    return _transfers_between(shards, planned)
 
 
-def _plan(shards: Collection[WeightedShard], costs: Sequence[int], tolerance: float) -> tuple[Transfer, ...]:
+def _plan_pass(
+    shards: Collection[WeightedShard], costs: Sequence[int], tolerance: float
+) -> tuple[Transfer, ...]:
     """Plan one pass, in which each shard either donates or receives slots."""
-    held = _held(shards, costs)
+    held = _shard_costs(shards, costs)
     shares = _shares(shards, held, sum(held.values()))
     leaving = [shard for shard in shards if not shard.weight]
     is_even = all(abs(held[each] - share) <= tolerance * share for each, share in shares.items())
     if is_even and not any(shard.slots for shard in leaving):
         return ()
-    needs = {each: share - held[each] for each, share in shares.items() if share > held[each]}
-    deal = _Deal(costs, needs)
+    deficits = {each: share - held[each] for each, share in shares.items() if share > held[each]}
+    assigner = _SlotAssigner(costs, deficits)
     for shard in _in_order(leaving, held):
-        deal.give_all(shard)
-    rest = [shard for shard in shards if shard.weight and held[shard.shard_id] > shares[shard.shard_id]]
-    for shard in _in_order(rest, held):
-        deal.give(shard, held[shard.shard_id] - shares[shard.shard_id])
-    return deal.transfers()
+        assigner.donate_all(shard)
+    above_share = [
+        shard for shard in shards if shard.weight and held[shard.shard_id] > shares[shard.shard_id]
+    ]
+    for shard in _in_order(above_share, held):
+        assigner.donate(shard, held[shard.shard_id] - shares[shard.shard_id])
+    return assigner.transfers()
 
 
-def vacate(
-    shards: Collection[WeightedShard], leaving: Collection[ShardId], costs: Sequence[int] = ALIKE
+def plan_drain(
+    shards: Collection[WeightedShard], leaving: Collection[ShardId], costs: Sequence[int] = UNIFORM_COSTS
 ) -> tuple[Transfer, ...]:
     """Plan the transfers that drain all slots from the `leaving` shards.
 
     The other shards keep their slots, and the least loaded one receives the most.
 
     Raises:
-        NoTakerError: no other shard can receive slots.
+        NoRecipientError: no other shard can receive slots.
     """
-    held = _held(shards, costs)
-    givers = [shard for shard in shards if shard.shard_id in leaving]
-    takers = [shard for shard in shards if shard.shard_id not in leaving]
-    offered = sum(held[shard.shard_id] for shard in givers)
+    held = _shard_costs(shards, costs)
+    donors = [shard for shard in shards if shard.shard_id in leaving]
+    recipients = [shard for shard in shards if shard.shard_id not in leaving]
+    offered = sum(held[shard.shard_id] for shard in donors)
     while True:
-        shares = _shares(takers, held, offered + sum(held[shard.shard_id] for shard in takers))
-        less = [shard for shard in takers if held[shard.shard_id] <= shares[shard.shard_id]]
-        if len(less) == len(takers):
+        shares = _shares(recipients, held, offered + sum(held[shard.shard_id] for shard in recipients))
+        below_share = [shard for shard in recipients if held[shard.shard_id] <= shares[shard.shard_id]]
+        if len(below_share) == len(recipients):
             break
         # A shard above its share keeps its slots and receives none; the shares are recomputed for the rest.
-        takers = less
-    deal = _Deal(costs, {each: share - held[each] for each, share in shares.items()})
-    for shard in _in_order(givers, held):
-        deal.give_all(shard)
-    return deal.transfers()
+        recipients = below_share
+    assigner = _SlotAssigner(costs, {each: share - held[each] for each, share in shares.items()})
+    for shard in _in_order(donors, held):
+        assigner.donate_all(shard)
+    return assigner.transfers()
 
 
-class _Deal:
+class _SlotAssigner:
     """Assigns slots to the shards that are below their share."""
 
-    def __init__(self, costs: Sequence[int], needs: Mapping[ShardId, int]) -> None:
+    def __init__(self, costs: Sequence[int], deficits: Mapping[ShardId, int]) -> None:
         self._costs = costs
-        self._needs = dict(needs)
-        self._taker: ShardId | None = None
+        self._deficits = dict(deficits)
+        self._recipient: ShardId | None = None
         self._moved: dict[tuple[ShardId, ShardId], list[int]] = {}
 
-    def give_all(self, shard: WeightedShard) -> None:
+    def donate_all(self, shard: WeightedShard) -> None:
         """Reassign all slots of a shard."""
-        for slot in self._in_order(shard):
-            taker = self._next_taker(self._costs[slot]) or max(
-                self._needs, key=lambda each: (self._needs[each], each)
+        for slot in self._slots_in_move_order(shard):
+            recipient = self._next_recipient(self._costs[slot]) or max(
+                self._deficits, key=lambda each: (self._deficits[each], each)
             )
-            self._move(slot, shard.shard_id, taker)
+            self._move(slot, shard.shard_id, recipient)
 
-    def give(self, shard: WeightedShard, surplus: int) -> None:
+    def donate(self, shard: WeightedShard, surplus: int) -> None:
         """Reassign slots with a total cost as close to `surplus` as possible."""
-        for slot in self._in_order(shard):
+        for slot in self._slots_in_move_order(shard):
             cost = self._costs[slot]
-            if cost and 2 * surplus >= cost and (taker := self._next_taker(cost)) is not None:
-                self._move(slot, shard.shard_id, taker)
+            if cost and 2 * surplus >= cost and (recipient := self._next_recipient(cost)) is not None:
+                self._move(slot, shard.shard_id, recipient)
                 surplus -= cost
 
     def transfers(self) -> tuple[Transfer, ...]:
         """Return the transfers planned so far."""
-        return _in_size_order(
+        return _sorted_by_size(
             Transfer(source=source, target=target, slots=compress(slots))
             for (source, target), slots in self._moved.items()
         )
 
-    def _next_taker(self, cost: int) -> ShardId | None:
+    def _next_recipient(self, cost: int) -> ShardId | None:
         """Return the previous recipient while this slot brings it closer to its share, otherwise the shard
         with the largest deficit. None if the slot brings no shard closer.
         """
-        if self._taker is None or 2 * self._needs[self._taker] < max(cost, 1):
-            self._taker = max(self._needs, key=lambda each: (self._needs[each], each), default=None)
-        if self._taker is None or 2 * self._needs[self._taker] < max(cost, 1):
+        if self._recipient is None or 2 * self._deficits[self._recipient] < max(cost, 1):
+            self._recipient = max(self._deficits, key=lambda each: (self._deficits[each], each), default=None)
+        if self._recipient is None or 2 * self._deficits[self._recipient] < max(cost, 1):
             return None
-        return self._taker
+        return self._recipient
 
     def _move(self, slot: int, source: ShardId, target: ShardId) -> None:
-        self._needs[target] -= self._costs[slot]
+        self._deficits[target] -= self._costs[slot]
         self._moved.setdefault((source, target), []).append(slot)
 
-    def _in_order(self, shard: WeightedShard) -> Iterator[int]:
+    def _slots_in_move_order(self, shard: WeightedShard) -> Iterator[int]:
         """Yield a shard's hot slots, hottest first, and then its other slots in descending order."""
         slots = [slot for each in shard.slots for slot in each]
-        hot_cost = HOT * sum(self._costs) / SLOT_COUNT
+        hot_cost = HOT_SLOT_FACTOR * sum(self._costs) / SLOT_COUNT
         hot = [slot for slot in slots if self._costs[slot] > hot_cost]
         yield from sorted(hot, key=lambda slot: (-self._costs[slot], slot))
         yield from (slot for slot in reversed(slots) if self._costs[slot] <= hot_cost)
 
 
-def _after(shards: Iterable[WeightedShard], transfers: Iterable[Transfer]) -> list[WeightedShard]:
+def _apply_transfers(shards: Iterable[WeightedShard], transfers: Iterable[Transfer]) -> list[WeightedShard]:
     """Return the shards with all `transfers` applied."""
-    held = {shard.shard_id: bits_of(shard.slots) for shard in shards}
+    held = {shard.shard_id: to_bitset(shard.slots) for shard in shards}
     for transfer in transfers:
-        moved = bits_of(transfer.slots)
+        moved = to_bitset(transfer.slots)
         held[transfer.source] ^= moved
         held[transfer.target] |= moved
-    return [attrs.evolve(shard, slots=ranges_of(held[shard.shard_id])) for shard in shards]
+    return [attrs.evolve(shard, slots=from_bitset(held[shard.shard_id])) for shard in shards]
 
 
-def _between(before: Iterable[WeightedShard], after: Iterable[WeightedShard]) -> tuple[Transfer, ...]:
+def _transfers_between(
+    before: Iterable[WeightedShard], after: Iterable[WeightedShard]
+) -> tuple[Transfer, ...]:
     """Return the transfers that turn the slot assignment `before` into `after`."""
-    held = {shard.shard_id: bits_of(shard.slots) for shard in before}
-    wanted = {shard.shard_id: bits_of(shard.slots) for shard in after}
-    return _in_size_order(
-        Transfer(source=source, target=target, slots=ranges_of(moved))
+    held = {shard.shard_id: to_bitset(shard.slots) for shard in before}
+    wanted = {shard.shard_id: to_bitset(shard.slots) for shard in after}
+    return _sorted_by_size(
+        Transfer(source=source, target=target, slots=from_bitset(moved))
         for source, slots in held.items()
         for target, others in wanted.items()
         if source != target and (moved := slots & others)
     )
 
 
-def _in_size_order(transfers: Iterable[Transfer]) -> tuple[Transfer, ...]:
+def _sorted_by_size(transfers: Iterable[Transfer]) -> tuple[Transfer, ...]:
     return tuple(sorted(transfers, key=lambda each: (-each.slot_count, each.source, each.target)))
 
 
-def _held(shards: Iterable[WeightedShard], costs: Sequence[int]) -> dict[ShardId, int]:
+def _shard_costs(shards: Iterable[WeightedShard], costs: Sequence[int]) -> dict[ShardId, int]:
     return {
         shard.shard_id: sum(sum(costs[each.start : each.end + 1]) for each in shard.slots) for shard in shards
     }
@@ -215,7 +221,7 @@ def _shares(shards: Collection[WeightedShard], held: Mapping[ShardId, int], tota
 
     weights = sum(Fraction(shard.weight) for shard in shards)
     if not weights:
-        raise NoTakerError("no remaining shard can receive the slots")
+        raise NoRecipientError("no remaining shard can receive the slots")
     quotas = {shard.shard_id: total * Fraction(shard.weight) / weights for shard in shards}
     shares = {shard_id: int(quota) for shard_id, quota in quotas.items()}
     uneven = [shard_id for shard_id, quota in quotas.items() if quota != shares[shard_id]]

@@ -4,12 +4,12 @@ from collections.abc import Mapping
 
 import attrs
 
-from pycluster.cluster.charter.changes import ChangeRefusedError
+from pycluster.cluster.charter.changes import ChangeRejectedError
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.charter.common_settings import ClusterSetting, ClusterSettings
 from pycluster.cluster.view import is_counter
 
-OVERTAKEN = "somebody else has changed settings just now: look at them, and try again"
+SETTINGS_CONFLICT = "somebody else has changed settings just now: look at them, and try again"
 
 
 @attrs.frozen(kw_only=True)
@@ -27,17 +27,17 @@ class ChangeSettings:
     taken_back: tuple[str, ...] = ()
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        if draft.common.version != self.since:
-            raise ChangeRefusedError(OVERTAKEN)
-        entries = {each.name: each for each in draft.common.entries}
+        if draft.settings.version != self.since:
+            raise ChangeRejectedError(SETTINGS_CONFLICT)
+        entries = {each.name: each for each in draft.settings.entries}
         if missing := [name for name in self.taken_back if name not in entries]:
-            raise ChangeRefusedError(f"{missing[0]} is not set as a cluster-wide setting")
+            raise ChangeRejectedError(f"{missing[0]} is not set as a cluster-wide setting")
         entries |= {
             name: ClusterSetting(name=name, value=value, version=draft.version)
             for name, value in self.given.items()
         }
-        kept = tuple(entries[name] for name in sorted(entries) if name not in self.taken_back)
+        remaining = tuple(entries[name] for name in sorted(entries) if name not in self.taken_back)
         try:
-            return attrs.evolve(draft, common=ClusterSettings(version=draft.version, entries=kept))
+            return attrs.evolve(draft, settings=ClusterSettings(version=draft.version, entries=remaining))
         except ValueError as exc:
-            raise ChangeRefusedError(str(exc)) from exc
+            raise ChangeRejectedError(str(exc)) from exc

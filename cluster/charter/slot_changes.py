@@ -8,9 +8,9 @@ from itertools import count
 
 import attrs
 
-from pycluster.cluster.charter.changes import ChangeRefusedError, with_shard
+from pycluster.cluster.charter.changes import ChangeRejectedError, with_shard
 from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
-from pycluster.cluster.slots import SlotRange, bits_of, lowest_of, normal, ranges_of
+from pycluster.cluster.slots import SlotRange, from_bitset, lowest_slot, normalize_ranges, to_bitset
 from pycluster.cluster.view import OpenSlot, ShardId, SlotImport
 
 IMPORTS_PER_VERSION = 2**20
@@ -29,74 +29,76 @@ class BeginImport:
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         target, source = _shard(draft, self.shard_id), _shard(draft, self.source)
-        if target.leader is None or source.leader is None:
-            raise ChangeRefusedError("the source or target shard has no primary")
+        if target.primary is None or source.primary is None:
+            raise ChangeRejectedError("the source or target shard has no primary")
         if any(each.source == self.source for each in target.imports):
-            raise ChangeRefusedError("a migration between these two shards is already in progress")
+            raise ChangeRejectedError("a migration between these two shards is already in progress")
         if not self.slots:
-            raise ChangeRefusedError("there are no slots to migrate")
-        taken = {each.number for shard in draft.shards for each in shard.imports}
-        numbers = count(draft.version * IMPORTS_PER_VERSION)
-        begun = SlotImport(
-            number=next(number for number in numbers if number not in taken),
-            since=draft.version,
+            raise ChangeRejectedError("there are no slots to migrate")
+        taken = {each.import_id for shard in draft.shards for each in shard.imports}
+        import_ids = count(draft.version * IMPORTS_PER_VERSION)
+        slot_import = SlotImport(
+            import_id=next(import_id for import_id in import_ids if import_id not in taken),
+            pause_version=draft.version,
             source=self.source,
-            slots=normal(self.slots),
+            slots=normalize_ranges(self.slots),
         )
-        return with_shard(draft, attrs.evolve(target, imports=(*target.imports, begun)))
+        return with_shard(draft, attrs.evolve(target, imports=(*target.imports, slot_import)))
 
 
 @attrs.frozen(kw_only=True)
-class EndPause:
+class ResumeImportSource:
     """Resume writes to the migrating slots at the source. The import continues."""
 
     shard_id: ShardId
-    number: int
+    import_id: int
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = _shard(draft, self.shard_id)
-        known = _import(shard, self.number)
-        renewed = attrs.evolve(known, since=draft.version)
-        imports = tuple(renewed if each is known else each for each in shard.imports)
+        known = _find_import(shard, self.import_id)
+        resumed = attrs.evolve(known, pause_version=draft.version)
+        imports = tuple(resumed if each is known else each for each in shard.imports)
         return with_shard(draft, attrs.evolve(shard, imports=imports))
 
 
 @attrs.frozen(kw_only=True)
-class DropImport:
+class AbortImport:
     """Abort an import: the source keeps the slots, and the target discards the keys that it has received."""
 
     shard_id: ShardId
-    number: int
+    import_id: int
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = _shard(draft, self.shard_id)
-        return with_shard(draft, _without_import(shard, _import(shard, self.number)))
+        return with_shard(draft, _without_import(shard, _find_import(shard, self.import_id)))
 
 
 @attrs.frozen(kw_only=True)
-class MoveSlots:
+class CompleteImport:
     """Complete an import by transferring its slots to the target.
 
-    `since` identifies the write pause during which the source saw that the target had caught up.
+    `pause_version` identifies the write pause during which the source saw that the target had caught up.
     """
 
     shard_id: ShardId
-    number: int
-    since: int
+    import_id: int
+    pause_version: int
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         target = _shard(draft, self.shard_id)
-        moved = _import(target, self.number)
-        if moved.since != self.since:
-            raise ChangeRefusedError(
-                f"the source of import {self.number} resumed writes in version {moved.since}"
+        moved = _find_import(target, self.import_id)
+        if moved.pause_version != self.pause_version:
+            raise ChangeRejectedError(
+                f"the source of import {self.import_id} resumed writes in version {moved.pause_version}"
             )
         source = _shard(draft, moved.source)
         # Remove the import first: while it exists, its slots must belong to the source.
         draft = with_shard(draft, _without_import(target, moved))
-        draft = with_shard(draft, _with_slots(source, bits_of(source.slots) & ~bits_of(moved.slots), draft))
+        draft = with_shard(
+            draft, _with_slots(source, to_bitset(source.slots) & ~to_bitset(moved.slots), draft)
+        )
         target = draft.shards_by_id[self.shard_id]
-        return with_shard(draft, _with_slots(target, bits_of((*target.slots, *moved.slots)), draft))
+        return with_shard(draft, _with_slots(target, to_bitset((*target.slots, *moved.slots)), draft))
 
 
 @attrs.frozen(kw_only=True)
@@ -110,16 +112,16 @@ class AssignSlots:
     slots: tuple[SlotRange, ...]
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        target, wanted = _shard(draft, self.shard_id), bits_of(self.slots)
-        opened = bits_of(SlotRange(each.slot, each.slot) for each in target.open_slots if each.is_import)
+        target, wanted = _shard(draft, self.shard_id), to_bitset(self.slots)
+        opened = to_bitset(SlotRange(each.slot, each.slot) for each in target.open_slots if each.is_import)
         for shard in draft.shards:
-            taken = bits_of(shard.slots) & wanted
+            taken = to_bitset(shard.slots) & wanted
             if busy := taken & ~opened:
-                raise ChangeRefusedError(f"Slot {lowest_of(busy)} is already busy")
+                raise ChangeRejectedError(f"Slot {lowest_slot(busy)} is already busy")
             if taken:
-                draft = with_shard(draft, _with_slots(shard, bits_of(shard.slots) & ~taken, draft))
+                draft = with_shard(draft, _with_slots(shard, to_bitset(shard.slots) & ~taken, draft))
         target = draft.shards_by_id[self.shard_id]
-        return with_shard(draft, _with_slots(target, bits_of(target.slots) | wanted, draft))
+        return with_shard(draft, _with_slots(target, to_bitset(target.slots) | wanted, draft))
 
 
 @attrs.frozen(kw_only=True)
@@ -129,13 +131,13 @@ class UnassignSlots:
     slots: tuple[SlotRange, ...]
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        wanted = bits_of(self.slots)
-        owned = bits_of(slots for shard in draft.shards for slots in shard.slots)
+        wanted = to_bitset(self.slots)
+        owned = to_bitset(slots for shard in draft.shards for slots in shard.slots)
         if free := wanted & ~owned:
-            raise ChangeRefusedError(f"Slot {lowest_of(free)} is already unassigned")
+            raise ChangeRejectedError(f"Slot {lowest_slot(free)} is already unassigned")
         for shard in draft.shards:
-            if bits_of(shard.slots) & wanted:
-                draft = with_shard(draft, _with_slots(shard, bits_of(shard.slots) & ~wanted, draft))
+            if to_bitset(shard.slots) & wanted:
+                draft = with_shard(draft, _with_slots(shard, to_bitset(shard.slots) & ~wanted, draft))
         return draft
 
 
@@ -163,26 +165,26 @@ class CloseSlots:
     slots: tuple[SlotRange, ...]
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        shard, closed = _shard(draft, self.shard_id), bits_of(self.slots)
-        kept = tuple(each for each in shard.open_slots if not closed >> each.slot & 1)
-        return with_shard(draft, attrs.evolve(shard, open_slots=kept))
+        shard, closed = _shard(draft, self.shard_id), to_bitset(self.slots)
+        remaining = tuple(each for each in shard.open_slots if not closed >> each.slot & 1)
+        return with_shard(draft, attrs.evolve(shard, open_slots=remaining))
 
 
 def _shard(draft: ClusterMap, shard_id: ShardId) -> ShardRecord:
     shard = draft.shards_by_id.get(shard_id)
     if shard is None:
-        raise ChangeRefusedError(f"shard {shard_id} does not exist")
+        raise ChangeRejectedError(f"shard {shard_id} does not exist")
     if shard.plain_port:
-        raise ChangeRefusedError(
+        raise ChangeRejectedError(
             f"shard {shard_id} serves plain port {shard.plain_port} and cannot have slots"
         )
     return shard
 
 
-def _import(shard: ShardRecord, number: int) -> SlotImport:
-    found = next((each for each in shard.imports if each.number == number), None)
+def _find_import(shard: ShardRecord, import_id: int) -> SlotImport:
+    found = next((each for each in shard.imports if each.import_id == import_id), None)
     if found is None:
-        raise ChangeRefusedError(f"import {number} is no longer in progress")
+        raise ChangeRejectedError(f"import {import_id} is no longer in progress")
     return found
 
 
@@ -194,10 +196,10 @@ def _with_slots(shard: ShardRecord, slots: int, draft: ClusterMap) -> ShardRecor
     """Return the shard with new slots and a new config epoch. Slots that it gains or loses are no longer
     open.
     """
-    changed = bits_of(shard.slots) ^ slots
+    changed = to_bitset(shard.slots) ^ slots
     return attrs.evolve(
         shard,
-        slots=ranges_of(slots),
+        slots=from_bitset(slots),
         config_epoch=draft.version,
         open_slots=tuple(each for each in shard.open_slots if not changed >> each.slot & 1),
     )

@@ -8,7 +8,7 @@ from pycluster.cluster.messages.local import MessageError, TopologyUpdate
 from pycluster.cluster.view import ClusterView, NodeId, NodeRecord, ShardId, SlotImport
 
 
-class KnownView:
+class CachedView:
     """The last complete view, plus the node records that have changed since.
 
     Most updates only change the health of one node, which is needed only when a client queries it. The
@@ -30,7 +30,7 @@ class KnownView:
     def view(self) -> ClusterView:
         """The current complete view, rebuilt if there have been updates."""
         if self._view.version != self._version:
-            self._view = _whole(self._view, self._version, self._current_epoch, self._records)
+            self._view = _rebuild_view(self._view, self._version, self._current_epoch, self._records)
         return self._view
 
     @property
@@ -69,19 +69,19 @@ class KnownView:
                 f"{self._current_epoch}"
             )
         records = self._records | {node.node_id: node for node in update.nodes}
-        for node_id in update.gone:
+        for node_id in update.removed:
             records.pop(node_id, None)
         is_routing_changed = len(records) != len(self._records) or any(
-            routing_of(self._records.get(node.node_id)) != routing_of(node) for node in update.nodes
+            routing_fields(self._records.get(node.node_id)) != routing_fields(node) for node in update.nodes
         )
         if is_routing_changed:
             # Rebuild now, because only the complete view can be validated.
-            self._view = _whole(self._view, update.version, update.current_epoch, records)
+            self._view = _rebuild_view(self._view, update.version, update.current_epoch, records)
         self._records, self._version, self._current_epoch = records, update.version, update.current_epoch
         return is_routing_changed
 
 
-def _whole(
+def _rebuild_view(
     older: ClusterView, version: int, current_epoch: int, records: Mapping[NodeId, NodeRecord]
 ) -> ClusterView:
     """Build the complete view from `records`. Raises `MessageError` if they are inconsistent."""
@@ -93,7 +93,7 @@ def _whole(
         raise MessageError(f"view update is inconsistent: {exc}") from exc
 
 
-def routing_of(node: NodeRecord | None) -> tuple[object, ...]:
+def routing_fields(node: NodeRecord | None) -> tuple[object, ...]:
     """Return the fields of a node that affect client routing or view validation; empty for an unknown
     node.
     """

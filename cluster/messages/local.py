@@ -13,7 +13,7 @@ from attrs.validators import instance_of, optional
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import (
     NOTHING_ANNOUNCED,
-    Announced,
+    AnnouncedAddress,
     ClusterView,
     NodeId,
     NodeRecord,
@@ -22,7 +22,7 @@ from pycluster.cluster.view import (
     is_host,
     is_port,
 )
-from pycluster.cluster.wire import LATER, from_plain, to_plain
+from pycluster.cluster.wire import LATER, from_plain, to_plain, wire_names
 from pycluster.cluster.wire import MessageError as MessageError
 
 PROTOCOL_VERSION = 1
@@ -30,7 +30,7 @@ VERSION_WITH_SETTINGS = 3
 """The protocol version of messages whose cluster map has cluster-wide settings. Releases that would drop the
 settings only understand versions 1 and 2, so they ignore such a message entirely.
 """
-VERSIONS_UNDERSTOOD = (PROTOCOL_VERSION, PROTOCOL_VERSION + 1, VERSION_WITH_SETTINGS)
+SUPPORTED_VERSIONS = (PROTOCOL_VERSION, PROTOCOL_VERSION + 1, VERSION_WITH_SETTINGS)
 """Each version interoperates with the next, because hosts are upgraded one at a time."""
 
 _classes: dict[str, type] = {}
@@ -84,7 +84,7 @@ def decode(frame: dict[str, Any]) -> object:
     """
     fields = dict(frame)
     version, name = fields.pop("v", None), fields.pop("t", None)
-    if type(version) is not int or version not in VERSIONS_UNDERSTOOD:
+    if type(version) is not int or version not in SUPPORTED_VERSIONS:
         raise MessageError(f"unsupported protocol version {version!r:.60}")
     kind = _classes.get(name) if type(name) is str else None
     if kind is None:
@@ -97,11 +97,12 @@ def decode(frame: dict[str, Any]) -> object:
 
 
 @message_class
+@wire_names(heartbeat_page_fd="life_page")
 @attrs.frozen(kw_only=True)
 class NodeHello:
     """A node's first message: it identifies the process and the address at which it serves clients.
 
-    It is sent again when the announced address changes. `life_page` is the file descriptor of the heartbeat
+    It is sent again when the announced address changes. `heartbeat_page_fd` is the file descriptor of the heartbeat
     page in the node's process.
     """
 
@@ -112,13 +113,15 @@ class NodeHello:
     pid: int = attrs.field(validator=is_counter)
     host: str = attrs.field(validator=is_host)
     port: int = attrs.field(validator=is_port)
-    announced: Announced = attrs.field(default=NOTHING_ANNOUNCED, metadata={LATER: True})
-    life_page: int | None = attrs.field(default=None, validator=optional(is_counter), metadata={LATER: True})
+    announced: AnnouncedAddress = attrs.field(default=NOTHING_ANNOUNCED, metadata={LATER: True})
+    heartbeat_page_fd: int | None = attrs.field(
+        default=None, validator=optional(is_counter), metadata={LATER: True}
+    )
 
 
 @message_class
 @attrs.frozen(kw_only=True)
-class NodeStatus:
+class NodeStats:
     """A node's stats, sent every few seconds. They are informational; no decision depends on them."""
 
     wire_name = "NodeStatus"
@@ -162,11 +165,12 @@ class HelloRefused:
 
 
 @message_class
+@wire_names(removed="gone")
 @attrs.frozen(kw_only=True)
 class TopologyUpdate:
     """The changes to the view since the version that was last sent to this node.
 
-    The records in `nodes` are added or replace those with the same ids, and `gone` lists the removed nodes.
+    The records in `nodes` are added or replace those with the same ids, and `removed` lists the removed nodes.
     Updates for a node that reads slowly are coalesced into one message.
     """
 
@@ -176,7 +180,7 @@ class TopologyUpdate:
     version: int = attrs.field(validator=is_counter)
     current_epoch: int = attrs.field(validator=is_counter)
     nodes: tuple[NodeRecord, ...]
-    gone: tuple[NodeId, ...] = attrs.field(default=(), metadata={LATER: True})
+    removed: tuple[NodeId, ...] = attrs.field(default=(), metadata={LATER: True})
 
 
 # Supervisor and command line to bus
@@ -252,7 +256,7 @@ class NodeReport:
 
     record: NodeRecord
     pid: int | None = attrs.field(default=None, validator=optional(is_counter))
-    status: NodeStatus | None = None
+    status: NodeStats | None = None
 
 
 @message_class

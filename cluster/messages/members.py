@@ -12,7 +12,7 @@ from pycluster.cluster.wire import LATER
 
 @message_class
 @attrs.frozen(kw_only=True)
-class AdmitNodes:
+class AddNodesRequest:
     """Requests that these nodes be added to the cluster. Existing members are left unchanged."""
 
     wire_name = "AdmitNodes"
@@ -22,7 +22,7 @@ class AdmitNodes:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class ReleaseNodes:
+class RemoveNodesRequest:
     """Requests that these nodes be removed. Nodes that are no longer members are skipped.
 
     A primary is removed together with its entire shard. The shard must have no slots, and must not serve a
@@ -50,7 +50,7 @@ class MoveReplica:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class ReleaseHost:
+class RemoveHostRequest:
     """Requests that a permanently lost host and its nodes be removed."""
 
     wire_name = "ReleaseHost"
@@ -60,7 +60,7 @@ class ReleaseHost:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class MembersChanged:
+class MembershipReply:
     """The reply to every membership request. `problem` is empty on success."""
 
     wire_name = "MembersChanged"
@@ -68,4 +68,4 @@ class MembersChanged:
     problem: str = attrs.field(validator=instance_of(str))
 
 
-MemberRequest = AdmitNodes | ReleaseNodes | MoveReplica | ReleaseHost
+MembershipRequest = AddNodesRequest | RemoveNodesRequest | MoveReplica | RemoveHostRequest

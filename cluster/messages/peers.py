@@ -5,18 +5,18 @@ from functools import cached_property
 
 import attrs
 
-from pycluster.cluster.charter.amendment import Amendment
+from pycluster.cluster.charter.amendment import MapDelta
 from pycluster.cluster.charter.charter import ClusterMap, HostId, Incarnation, RunId
 from pycluster.cluster.messages.local import PROTOCOL_VERSION, VERSION_WITH_SETTINGS, message_class
-from pycluster.cluster.messages.runs import IncarnationReport, RunEnd
-from pycluster.cluster.view import Announced, Health, LinkState, NodeId, is_counter, is_hex_id
+from pycluster.cluster.messages.runs import FinalPosition, IncarnationReport
+from pycluster.cluster.view import AnnouncedAddress, Health, LinkState, NodeId, is_counter, is_hex_id
 from pycluster.cluster.wire import LATER, wire_names
 
-MESSAGES_KNOWN = 1
+MESSAGE_SET_REVISION = 1
 """The revision of the message set that this host supports. The first release has revision 0."""
 
 
-def version_for(cluster_map: ClusterMap | None) -> int:
+def protocol_version_for(cluster_map: ClusterMap | None) -> int:
     """Return the protocol version needed for a message that carries this cluster map."""
     return VERSION_WITH_SETTINGS if cluster_map is not None and cluster_map.has_settings else PROTOCOL_VERSION
 
@@ -29,7 +29,7 @@ class Ballot:
     host_id: HostId = attrs.field(validator=is_hex_id)
 
     @cached_property
-    def mark(self) -> int:
+    def fingerprint(self) -> int:
         """A CRC-32 fingerprint of the ballot. Collisions are possible but rare."""
         return zlib.crc32(f"{self.number} {self.host_id}".encode())
 
@@ -39,7 +39,7 @@ class Ballot:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class Canvass:
+class PreVote:
     """Pre-vote: before it starts phase 1, a voter checks whether the others have also lost the
     coordinator.
     """
@@ -50,14 +50,15 @@ class Canvass:
 
 
 @message_class
+@wire_names(is_granted="is_silent")
 @attrs.frozen(kw_only=True)
-class CanvassAnswer:
-    """The reply to `Canvass`. `is_silent` grants the pre-vote: this voter has no recent heartbeat either."""
+class PreVoteReply:
+    """The reply to `PreVote`. `is_granted` grants the pre-vote: this voter has no recent heartbeat either."""
 
     wire_name = "CanvassAnswer"
 
     round: int = attrs.field(validator=is_counter)
-    is_silent: bool
+    is_granted: bool
 
 
 @message_class
@@ -85,8 +86,8 @@ class Promise:
 
     @property
     def protocol_version(self) -> int:
-        """See :func:`version_for`."""
-        return version_for(self.accepted)
+        """See :func:`protocol_version_for`."""
+        return protocol_version_for(self.accepted)
 
 
 @message_class
@@ -102,33 +103,35 @@ class Accept:
 
     @property
     def protocol_version(self) -> int:
-        """See :func:`version_for`."""
-        return version_for(self.cluster_map)
+        """See :func:`protocol_version_for`."""
+        return protocol_version_for(self.cluster_map)
 
 
 @message_class
+@wire_names(delta="amendment")
 @attrs.frozen(kw_only=True)
-class AcceptAmended:
+class AcceptDelta:
     """An `Accept` that carries only a delta, for an acceptor that has accepted the previous version."""
 
     wire_name = "AcceptAmended"
 
     ballot: Ballot
-    amendment: Amendment
+    delta: MapDelta
 
 
+@wire_names(unreachable="silent", lease_expired="over")
 @attrs.frozen(kw_only=True)
 class VoterReport:
     """A voter's view of the liveness of all hosts, measured on its own clock.
 
     Attributes:
-        silent: Hosts that have not requested a lease for the node timeout.
-        over: Fenced hosts whose last lease has expired.
+        unreachable: Hosts that have not requested a lease for the node timeout.
+        lease_expired: Fenced hosts whose last lease has expired.
         version: The version of the accepted cluster map on which the report is based.
     """
 
-    silent: tuple[HostId, ...] = ()
-    over: tuple[HostId, ...] = ()
+    unreachable: tuple[HostId, ...] = ()
+    lease_expired: tuple[HostId, ...] = ()
     version: int = attrs.field(default=0, validator=is_counter)
 
 
@@ -146,7 +149,7 @@ class Accepted:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class Outvoted:
+class Nack:
     """Nack: rejects a message of the superseded `ballot`, and returns the ballot that the sender has
     promised.
     """
@@ -159,7 +162,7 @@ class Outvoted:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class Beat:
+class Heartbeat:
     """The coordinator's heartbeat. `version` is the latest committed map version."""
 
     wire_name = "Beat"
@@ -170,8 +173,8 @@ class Beat:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class BeatAnswer:
-    """The reply to `Beat`, with the sender's voter report."""
+class HeartbeatReply:
+    """The reply to `Heartbeat`, with the sender's voter report."""
 
     wire_name = "BeatAnswer"
 
@@ -181,7 +184,7 @@ class BeatAnswer:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class Recall:
+class PromiseQuery:
     """Sent by a restarted voter: requests the highest ballot that the receiver has seen it promise."""
 
     wire_name = "Recall"
@@ -189,8 +192,8 @@ class Recall:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class Recalled:
-    """The reply to `Recall`: the highest ballot that the requester was seen to promise, or None."""
+class PromiseQueryReply:
+    """The reply to `PromiseQuery`: the highest ballot that the requester was seen to promise, or None."""
 
     wire_name = "Recalled"
 
@@ -201,27 +204,28 @@ class Recalled:
 
 
 @message_class
+@wire_names(got_recent_reply="is_answered", ballot_fingerprint="ballot")
 @attrs.frozen(kw_only=True)
 class LeaseRequest:
     """A host's request to a voter to grant or renew its lease.
 
     Attributes:
         version: The map version that the host has applied.
-        is_answered: The host has recently received a reply from this voter.
-        ballot: The fingerprint of the ballot of the coordinator that the host follows; 0 if not reported.
+        got_recent_reply: The host has recently received a reply from this voter.
+        ballot_fingerprint: The fingerprint of the ballot of the coordinator that the host follows; 0 if not reported.
     """
 
     wire_name = "LeaseRequest"
 
     round: int = attrs.field(validator=is_counter)
     version: int = attrs.field(validator=is_counter)
-    is_answered: bool = attrs.field(default=True, metadata={LATER: True})
-    ballot: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
+    got_recent_reply: bool = attrs.field(default=True, metadata={LATER: True})
+    ballot_fingerprint: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
 
 
 @message_class
 @attrs.frozen(kw_only=True)
-class LeaseAnswer:
+class LeaseReply:
     """The reply to `LeaseRequest`.
 
     `voters_version` identifies the latest set of voters that the sender knows. A host that sent its request
@@ -239,44 +243,52 @@ class LeaseAnswer:
 
 
 @message_class
-@wire_names(incarnations="runs", ack_replicas="copies")
+@wire_names(
+    seq="number",
+    incarnations="runs",
+    exited="ended",
+    ack_replicas="copies",
+    fsync_always="files_first",
+    final_positions="ends",
+)
 @attrs.frozen(kw_only=True)
 class HostReport:
     """A host's report to the coordinator on all its incarnations. It is resent until it is acknowledged.
 
     Attributes:
-        ended: Incarnations that the cluster map names and that have exited.
-        copies, files_first: The host's durability settings, as in :class:`~pycluster.cluster.rules.Rules`.
+        exited: Incarnations that the cluster map names and that have exited.
+        copies, fsync_always: The host's durability settings, as in :class:`~pycluster.cluster.rules.Rules`.
         None if the host runs an earlier release that does not report them.
-        ends: The final stream positions of the exited incarnations, where known.
+        final_positions: The final stream positions of the exited incarnations, where known.
     """
 
     wire_name = "HostReport"
 
-    number: int = attrs.field(validator=is_counter)
+    seq: int = attrs.field(validator=is_counter)
     incarnations: tuple[IncarnationReport, ...]
-    ended: tuple[Incarnation, ...]
+    exited: tuple[Incarnation, ...]
     ack_replicas: int | None = attrs.field(default=None, metadata={LATER: True})
-    files_first: bool | None = attrs.field(default=None, metadata={LATER: True})
-    ends: tuple[RunEnd, ...] = attrs.field(default=(), metadata={LATER: True})
+    fsync_always: bool | None = attrs.field(default=None, metadata={LATER: True})
+    final_positions: tuple[FinalPosition, ...] = attrs.field(default=(), metadata={LATER: True})
 
 
 @message_class
+@wire_names(seq="number")
 @attrs.frozen(kw_only=True)
-class HostReportHeard:
+class HostReportAck:
     """Acknowledges a `HostReport` with the highest sequence number seen from that host, which continues above
     it.
     """
 
     wire_name = "HostReportHeard"
 
-    number: int = attrs.field(validator=is_counter)
+    seq: int = attrs.field(validator=is_counter)
 
 
 @message_class
 @wire_names(cluster_map="charter")
 @attrs.frozen(kw_only=True)
-class CharterNews:
+class CommittedMap:
     """A complete committed cluster map."""
 
     wire_name = "CharterNews"
@@ -285,24 +297,25 @@ class CharterNews:
 
     @property
     def protocol_version(self) -> int:
-        """See :func:`version_for`."""
-        return version_for(self.cluster_map)
+        """See :func:`protocol_version_for`."""
+        return protocol_version_for(self.cluster_map)
 
 
 @message_class
+@wire_names(delta="amendment")
 @attrs.frozen(kw_only=True)
-class CharterAmended:
+class CommittedDelta:
     """A committed cluster map, as a delta from an earlier version that the receiver has."""
 
     wire_name = "CharterAmended"
 
-    amendment: Amendment
+    delta: MapDelta
 
 
 @message_class
 @attrs.frozen(kw_only=True)
-class CharterMissing:
-    """The reply to a `CharterAmended` that could not be applied.
+class MapRequest:
+    """The reply to a `CommittedDelta` that could not be applied.
 
     `version` is the version that the sender has, or 0 to request the complete map.
     """
@@ -325,68 +338,72 @@ class ReplicationFault:
     blocks_writes: bool = False
 
 
+@wire_names(seq="number", is_unresponsive="is_silent")
 @attrs.frozen(kw_only=True)
-class NodeNews:
+class NodeGossip:
     """The gossiped state of one node.
 
     Attributes:
-        number: The sequence number of the host's update that last changed this state.
-        is_silent: The last health check found no heartbeat. This is known long before the node is PFAIL.
+        seq: The sequence number of the host's update that last changed this state.
+        is_unresponsive: The last health check found no heartbeat. This is known long before the node is PFAIL.
         is_loading: The node is loading its files or a full sync.
         replication_fault: Only set for a primary.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
-    number: int = attrs.field(validator=is_counter)
+    seq: int = attrs.field(validator=is_counter)
     run_id: RunId | None = attrs.field(validator=attrs.validators.optional(is_hex_id))
     health: Health
     link: LinkState
     changed_unix_ms: int = attrs.field(validator=is_counter)
-    announced: Announced
-    is_silent: bool = attrs.field(default=False, metadata={LATER: True})
+    announced: AnnouncedAddress
+    is_unresponsive: bool = attrs.field(default=False, metadata={LATER: True})
     is_loading: bool = attrs.field(default=False, metadata={LATER: True})
     replication_fault: ReplicationFault | None = attrs.field(default=None, metadata={LATER: True})
 
 
 @message_class
+@wire_names(since_seq="since", seq="number")
 @attrs.frozen(kw_only=True)
-class News:
-    """A gossip update: the nodes of one host that changed after sequence number `since`, up to `number`."""
+class GossipUpdate:
+    """A gossip update: the nodes of one host that changed after sequence number `since_seq`, up to `seq`."""
 
     wire_name = "News"
 
     host_id: HostId = attrs.field(validator=is_hex_id)
-    since: int = attrs.field(validator=is_counter)
-    number: int = attrs.field(validator=is_counter)
-    nodes: tuple[NodeNews, ...]
+    since_seq: int = attrs.field(validator=is_counter)
+    seq: int = attrs.field(validator=is_counter)
+    nodes: tuple[NodeGossip, ...]
 
 
+@wire_names(seq="number")
 @attrs.frozen(kw_only=True)
-class NewsVersion:
+class GossipVersion:
     """One entry of a version vector: the latest sequence number that the sender has seen from a host."""
 
     host_id: HostId = attrs.field(validator=is_hex_id)
-    number: int = attrs.field(validator=is_counter)
+    seq: int = attrs.field(validator=is_counter)
 
 
 @message_class
+@wire_names(is_reply="is_answer")
 @attrs.frozen(kw_only=True)
-class NewsVersions:
+class GossipVersionVector:
     """The sender's version vector, for anti-entropy.
 
-    A receiver that lacks updates replies with its own vector and sets `is_answer`, which ends the exchange.
+    A receiver that lacks updates replies with its own vector and sets `is_reply`, which ends the exchange.
     """
 
     wire_name = "NewsVersions"
 
-    versions: tuple[NewsVersion, ...]
-    is_answer: bool = False
+    versions: tuple[GossipVersion, ...]
+    is_reply: bool = False
 
 
 @message_class
 @attrs.frozen(kw_only=True)
-class NewsDigest:
-    """A digest of the sender's version vector. A host whose digest differs replies with `NewsVersions`."""
+class GossipDigest:
+    """A digest of the sender's version vector. A host whose digest differs replies with `GossipVersionVector`."""
 
     wire_name = "NewsDigest"
 

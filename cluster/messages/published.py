@@ -9,11 +9,11 @@ from pycluster.cluster.messages.local import NodeWelcome, TopologyUpdate, ViewPa
 from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, Role
 from pycluster.runtime.frames import encode_frame
 
-PART_NODES = 32
+NODES_PER_FRAME = 32
 """The number of nodes per frame of a complete view. The receiving node serves clients between frames."""
 
 
-class Published:
+class PublishedView:
     """A view that is ready to be sent to nodes, with a cache of its encoded frames.
 
     Each frame is encoded once, on first use, however many nodes receive it.
@@ -24,35 +24,35 @@ class Published:
         self._updates: dict[int, bytes] = {}
 
     @cached_property
-    def welcome(self) -> bytes:
+    def welcome_frames(self) -> bytes:
         """The frames that carry the complete view to a newly connected node."""
         nodes = self.view.nodes
-        parts = [nodes[start : start + PART_NODES] for start in range(0, len(nodes), PART_NODES)]
+        parts = [nodes[start : start + NODES_PER_FRAME] for start in range(0, len(nodes), NODES_PER_FRAME)]
         last = parts.pop() if parts else ()
         messages = [*map(_part, parts), NodeWelcome(view=attrs.evolve(self.view, nodes=last))]
         return b"".join(encode_frame(encode(message)) for message in messages)
 
-    def since(self, older: ClusterView) -> bytes:
+    def update_frame_since(self, older: ClusterView) -> bytes:
         """Return the frame that updates a node from `older`, an earlier view of the same bus."""
         if older.version not in self._updates:
             update = TopologyUpdate(
                 since_version=older.version,
                 version=self.view.version,
                 current_epoch=self.view.current_epoch,
-                nodes=tuple(node for _, node in changes(older, self.view)),
-                gone=tuple(node.node_id for node in older.nodes if self.view.get(node.node_id) is None),
+                nodes=tuple(node for _, node in changed_nodes(older, self.view)),
+                removed=tuple(node.node_id for node in older.nodes if self.view.get(node.node_id) is None),
             )
             self._updates[older.version] = encode_frame(encode(update))
         return self._updates[older.version]
 
 
-def changes(before: ClusterView, after: ClusterView) -> list[tuple[NodeRecord | None, NodeRecord]]:
+def changed_nodes(before: ClusterView, after: ClusterView) -> list[tuple[NodeRecord | None, NodeRecord]]:
     """Return an (old, new) pair of records for each changed node. The old record is None for a new member."""
     known = ((before.get(node.node_id), node) for node in after.nodes)
     return [(old, node) for old, node in known if old is not node and old != node]
 
 
-def moved_between(changed: Sequence[tuple[NodeRecord | None, NodeRecord]]) -> frozenset[NodeId]:
+def migration_participants(changed: Sequence[tuple[NodeRecord | None, NodeRecord]]) -> frozenset[NodeId]:
     """Return the changed primaries if these changes complete a slot migration, otherwise an empty set."""
     have_moved = any(
         old is not None and len(node.imports) < len(old.imports) and node.slot_count > old.slot_count
@@ -61,7 +61,7 @@ def moved_between(changed: Sequence[tuple[NodeRecord | None, NodeRecord]]) -> fr
     return frozenset(node.node_id for _, node in changed if have_moved and node.role is Role.PRIMARY)
 
 
-def handed_over_in(
+def switchover_participants(
     changed: Sequence[tuple[NodeRecord | None, NodeRecord]], view: ClusterView
 ) -> frozenset[NodeId]:
     """Return the nodes of each shard in which these changes demote a live primary, as a switchover does."""

@@ -12,7 +12,7 @@ is_link_name = matches_re(r"[A-Za-z0-9][A-Za-z0-9.-]{0,99}")
 """Validates the name of a socket in the cluster directory, and rejects paths that could escape it."""
 
 
-class Topic(enum.Enum):
+class SubscriptionKind(enum.Enum):
     """The kind of a subscription."""
 
     CHANNEL = "channel"
@@ -44,7 +44,7 @@ class NodeSubscriptions:
 
     wire_name = "NodeSubscriptions"
 
-    topic: Topic
+    topic: SubscriptionKind
     added: tuple[bytes, ...] = ()
     removed: tuple[bytes, ...] = ()
 
@@ -62,8 +62,8 @@ class SubscriptionsComplete:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class PeerBegins:
-    """Forwards another node's `SubscriptionsBegin`. Its previous listing stays valid until `PeerComplete`."""
+class PeerListingBegin:
+    """Forwards another node's `SubscriptionsBegin`. Its previous listing stays valid until `PeerListingComplete`."""
 
     wire_name = "PeerBegins"
 
@@ -79,14 +79,14 @@ class PeerSubscriptions:
     wire_name = "PeerSubscriptions"
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
-    topic: Topic
+    topic: SubscriptionKind
     added: tuple[bytes, ...] = ()
     removed: tuple[bytes, ...] = ()
 
 
 @message_class
 @attrs.frozen(kw_only=True)
-class PeerComplete:
+class PeerListingComplete:
     """Forwards another node's `SubscriptionsComplete`."""
 
     wire_name = "PeerComplete"
@@ -96,7 +96,7 @@ class PeerComplete:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class PeerGone:
+class PeerDisconnected:
     """Another node has disconnected from the bus, so its subscriptions are dropped."""
 
     wire_name = "PeerGone"
@@ -109,8 +109,8 @@ class PeerGone:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class SubscriptionsCheck:
-    """A barrier: requests a `SubscriptionsHeard` once all earlier subscription messages have been applied.
+class SubscriptionBarrier:
+    """A barrier: requests a `SubscriptionBarrierAck` once all earlier subscription messages have been applied.
 
     Sent by the bus, it covers the receiving node. Sent by a node, it covers all other connected nodes.
     """
@@ -122,8 +122,8 @@ class SubscriptionsCheck:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class SubscriptionsHeard:
-    """Acknowledges the `SubscriptionsCheck` with this number and all earlier ones."""
+class SubscriptionBarrierAck:
+    """Acknowledges the `SubscriptionBarrier` with this number and all earlier ones."""
 
     wire_name = "SubscriptionsHeard"
 
@@ -131,9 +131,20 @@ class SubscriptionsHeard:
 
 
 FromNode = (
-    SubscriptionsBegin | NodeSubscriptions | SubscriptionsComplete | SubscriptionsCheck | SubscriptionsHeard
+    SubscriptionsBegin
+    | NodeSubscriptions
+    | SubscriptionsComplete
+    | SubscriptionBarrier
+    | SubscriptionBarrierAck
 )
 """The messages that a node sends to the bus."""
 
-FromBus = PeerBegins | PeerSubscriptions | PeerComplete | PeerGone | SubscriptionsCheck | SubscriptionsHeard
+FromBus = (
+    PeerListingBegin
+    | PeerSubscriptions
+    | PeerListingComplete
+    | PeerDisconnected
+    | SubscriptionBarrier
+    | SubscriptionBarrierAck
+)
 """The messages that the bus sends to a node."""

@@ -5,14 +5,14 @@ from attrs.validators import instance_of
 
 from pycluster.cluster.charter.charter import HostId
 from pycluster.cluster.messages.local import message_class
-from pycluster.cluster.messages.settings import SettingsQuestion
+from pycluster.cluster.messages.settings import SettingsRequest
 from pycluster.cluster.view import is_counter, is_hex_id
-from pycluster.cluster.wire import LATER
+from pycluster.cluster.wire import LATER, wire_names
 
 
 @message_class
 @attrs.frozen(kw_only=True)
-class HistoryQuestion:
+class HistoryRequest:
     """Requests the failover history that a host has recorded, limited to the last `bytes_max` bytes.
 
     If `with_restarts` is set, the lines about process restarts are appended.
@@ -27,8 +27,8 @@ class HistoryQuestion:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class HistoryAnswer:
-    """The reply to `HistoryQuestion`: the last lines of the host's `history.jsonl`, or an error."""
+class HistoryReply:
+    """The reply to `HistoryRequest`: the last lines of the host's `history.jsonl`, or an error."""
 
     wire_name = "HistoryAnswer"
 
@@ -51,7 +51,7 @@ class RestartHost:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class RestartQuestion:
+class RestartStatusRequest:
     """Requests the progress of a host's rolling restart."""
 
     wire_name = "RestartQuestion"
@@ -60,9 +60,10 @@ class RestartQuestion:
 
 
 @message_class
+@wire_names(is_done="is_over")
 @attrs.frozen(kw_only=True)
-class HostRestart:
-    """The reply to `RestartHost` and `RestartQuestion`: the steps done so far, and whether the restart has
+class RestartStatus:
+    """The reply to `RestartHost` and `RestartStatusRequest`: the steps done so far, and whether the restart has
     finished.
 
     `problem` explains why the restart was aborted, or why the host is not responding, which may be temporary.
@@ -71,14 +72,14 @@ class HostRestart:
     wire_name = "HostRestart"
 
     lines: tuple[str, ...] = ()
-    is_over: bool = False
+    is_done: bool = False
     problem: str = attrs.field(default="", validator=instance_of(str))
 
 
 @message_class
 @attrs.frozen(kw_only=True)
-class GiveWay:
-    """Requests that a bus without a supervisor `exec` another program. The reply is `RequestEnded`.
+class ExecRequest:
+    """Requests that a bus without a supervisor `exec` another program. The reply is `RequestDone`.
 
     Attributes:
         words: The interpreter and its arguments.
@@ -91,4 +92,4 @@ class GiveWay:
     search_path: str = attrs.field(default="", validator=instance_of(str))
 
 
-HostQuestion = HistoryQuestion | RestartHost | RestartQuestion | SettingsQuestion
+HostRequest = HistoryRequest | RestartHost | RestartStatusRequest | SettingsRequest

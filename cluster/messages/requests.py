@@ -8,16 +8,17 @@ from attrs.validators import instance_of
 
 from pycluster.cluster.charter.changes import Change
 from pycluster.cluster.charter.rebalancing import Transfer
-from pycluster.cluster.charter.shard_changes import GiveShardUp
+from pycluster.cluster.charter.shard_changes import DissolveShard
 from pycluster.cluster.charter.slot_changes import AssignSlots, CloseSlots, OpenSlots, UnassignSlots
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.view import NodeId, ShardId, is_counter, is_hex_id
-from pycluster.cluster.wire import LATER
+from pycluster.cluster.wire import LATER, wire_names
 
 
 @message_class
+@wire_names(request_id="number")
 @attrs.frozen(kw_only=True)
-class RequestEnded:
+class RequestDone:
     """The final reply to a request. `problem` is empty on success.
 
     `version` is the cluster map version at that point, which the requesting host may not have received yet.
@@ -25,12 +26,13 @@ class RequestEnded:
 
     wire_name = "RequestEnded"
 
-    number: int = attrs.field(validator=is_counter)
+    request_id: int = attrs.field(validator=is_counter)
     problem: str = attrs.field(default="", validator=instance_of(str))
     version: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
 
 
 @message_class
+@wire_names(request_id="number")
 @attrs.frozen(kw_only=True)
 class ChangeSlots:
     """Requests that slots be unassigned, assigned, closed and opened, in that order and in one map
@@ -39,7 +41,7 @@ class ChangeSlots:
 
     wire_name = "ChangeSlots"
 
-    number: int = attrs.field(validator=is_counter)
+    request_id: int = attrs.field(validator=is_counter)
     unassign: tuple[UnassignSlots, ...] = ()
     assign: tuple[AssignSlots, ...] = ()
     close: tuple[CloseSlots, ...] = ()
@@ -52,58 +54,62 @@ class ChangeSlots:
 
 
 @message_class
+@wire_names(request_id="number")
 @attrs.frozen(kw_only=True)
 class JoinShard:
     """Requests that a primary without data become a replica in another shard."""
 
     wire_name = "JoinShard"
 
-    number: int = attrs.field(validator=is_counter)
+    request_id: int = attrs.field(validator=is_counter)
     node_id: NodeId = attrs.field(validator=is_hex_id)
     shard_id: ShardId = attrs.field(validator=is_hex_id)
 
     @property
     def changes(self) -> tuple[Change, ...]:
         """The requested cluster map changes."""
-        return (GiveShardUp(node_id=self.node_id, shard_id=self.shard_id),)
+        return (DissolveShard(node_id=self.node_id, shard_id=self.shard_id),)
 
 
 @message_class
+@wire_names(request_id="number")
 @attrs.frozen(kw_only=True)
 class ForgetNode:
     """Requests that a node be removed from the cluster. Its process continues as a standalone node."""
 
     wire_name = "ForgetNode"
 
-    number: int = attrs.field(validator=is_counter)
+    request_id: int = attrs.field(validator=is_counter)
     node_id: NodeId = attrs.field(validator=is_hex_id)
 
 
 @message_class
+@wire_names(request_id="number")
 @attrs.frozen(kw_only=True)
 class TransferSlots:
     """Requests live slot migrations, which may run concurrently between several pairs of shards.
 
     The bus sends `TransferProgress` while they run. If it receives `CancelTransfer`, or the connection closes
-    before `RequestEnded`, slots that have not moved yet stay with their source.
+    before `RequestDone`, slots that have not moved yet stay with their source.
     """
 
     wire_name = "TransferSlots"
 
-    number: int = attrs.field(validator=is_counter)
+    request_id: int = attrs.field(validator=is_counter)
     transfers: tuple[Transfer, ...]
 
 
 @message_class
+@wire_names(request_id="number")
 @attrs.frozen(kw_only=True)
 class CancelTransfer:
-    """Cancels the `TransferSlots` request with this id. That request's `RequestEnded` confirms the
+    """Cancels the `TransferSlots` request with this id. That request's `RequestDone` confirms the
     cancellation.
     """
 
     wire_name = "CancelTransfer"
 
-    number: int = attrs.field(validator=is_counter)
+    request_id: int = attrs.field(validator=is_counter)
 
 
 @attrs.frozen(kw_only=True)
@@ -117,11 +123,12 @@ class TransferState:
 
 
 @message_class
+@wire_names(request_id="number")
 @attrs.frozen(kw_only=True)
 class TransferProgress:
     """The progress of the transfers of a `TransferSlots` request, in request order."""
 
     wire_name = "TransferProgress"
 
-    number: int = attrs.field(validator=is_counter)
+    request_id: int = attrs.field(validator=is_counter)
     states: tuple[TransferState, ...]

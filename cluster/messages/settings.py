@@ -13,13 +13,14 @@ from pycluster.cluster.wire import LATER, wire_names
 
 
 @message_class
+@wire_names(request_id="number")
 @attrs.frozen(kw_only=True)
-class ChangeCommon:
-    """Requests a change of the cluster-wide settings. The reply is :class:`RequestEnded`."""
+class ChangeSettingsRequest:
+    """Requests a change of the cluster-wide settings. The reply is :class:`RequestDone`."""
 
     wire_name = "ChangeCommon"
 
-    number: int = attrs.field(validator=is_counter)
+    request_id: int = attrs.field(validator=is_counter)
     change: ChangeSettings
 
     @property
@@ -37,7 +38,7 @@ class ChangeCommon:
 
 @message_class
 @attrs.frozen(kw_only=True)
-class TrySettings:
+class ValidateSettings:
     """A dry run: requests that a host check whether its nodes could apply this change."""
 
     wire_name = "TrySettings"
@@ -47,25 +48,27 @@ class TrySettings:
 
 
 @message_class
+@wire_names(base_version="since")
 @attrs.frozen(kw_only=True)
 class AwaitSettings:
-    """A long poll: the host replies when its nodes have applied settings newer than `since`, or on a
+    """A long poll: the host replies when its nodes have applied settings newer than `base_version`, or on a
     timeout.
     """
 
     wire_name = "AwaitSettings"
 
     host_id: HostId = attrs.field(validator=is_hex_id)
-    since: int = attrs.field(validator=is_counter)
+    base_version: int = attrs.field(validator=is_counter)
 
 
 @message_class
+@wire_names(is_unreachable="is_silent")
 @attrs.frozen(kw_only=True)
-class SettingsAnswer:
-    """The reply to `TrySettings` and `AwaitSettings`. `problem` is empty on success.
+class SettingsReply:
+    """The reply to `ValidateSettings` and `AwaitSettings`. `problem` is empty on success.
 
     Attributes:
-        is_silent: The host did not respond.
+        is_unreachable: The host did not respond.
         is_failure: The error is operational and not due to an invalid change, or nodes have rejected settings
             that were already committed.
     """
@@ -73,49 +76,51 @@ class SettingsAnswer:
     wire_name = "SettingsAnswer"
 
     problem: str = attrs.field(default="", validator=instance_of(str))
-    is_silent: bool = attrs.field(default=False, metadata={LATER: True})
+    is_unreachable: bool = attrs.field(default=False, metadata={LATER: True})
     is_failure: bool = attrs.field(default=False, metadata={LATER: True})
 
 
-SettingsQuestion = TrySettings | AwaitSettings
+SettingsRequest = ValidateSettings | AwaitSettings
 
 
 @message_class
+@wire_names(request_id="number")
 @attrs.frozen(kw_only=True)
-class FollowSettings:
+class WatchSettings:
     """Subscribes the supervisor to the cluster-wide settings.
 
-    The bus sends `SettingsNews` immediately and after every change, until the connection closes.
+    The bus sends `SettingsUpdate` immediately and after every change, until the connection closes.
     """
 
     wire_name = "FollowSettings"
 
-    number: int = attrs.field(validator=is_counter)
+    request_id: int = attrs.field(validator=is_counter)
 
 
 @message_class
+@wire_names(settings="common")
 @attrs.frozen(kw_only=True)
-class SettingsNews:
+class SettingsUpdate:
     """The current cluster-wide settings."""
 
     wire_name = "SettingsNews"
 
-    common: ClusterSettings
+    settings: ClusterSettings
 
 
 @message_class
-@wire_names(has_fenced_replica="has_absent_copy")
+@wire_names(missed_change="is_late", has_fenced_replica="has_absent_copy")
 @attrs.frozen(kw_only=True)
-class UserNews:
+class UsersUpdate:
     """The cluster-wide ACL users. A node receives them before any view of a cluster map that contains them.
 
     Attributes:
-        is_late: The host or the node was down or unreachable when the users changed.
+        missed_change: The host or the node was down or unreachable when the users changed.
         has_fenced_replica: Another node of the shard is on a fenced host, and so does not receive the change.
     """
 
     wire_name = "UserNews"
 
     users: tuple[ClusterSetting, ...]
-    is_late: bool = attrs.field(validator=instance_of(bool))
+    missed_change: bool = attrs.field(validator=instance_of(bool))
     has_fenced_replica: bool = attrs.field(default=False, validator=instance_of(bool))

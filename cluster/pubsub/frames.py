@@ -44,37 +44,37 @@ class BatchReader:
             LinkError: the data violates the protocol, and the link must be closed.
         """
         self._buffer += data
-        joined: list[tuple[bytearray, list[bytearray]]] = []
-        at = 0
-        while len(self._buffer) - at >= self._needed:
-            self._needed = self._length_at(at)
-            if len(self._buffer) - at < self._needed:
+        merged: list[tuple[bytearray, list[bytearray]]] = []
+        offset = 0
+        while len(self._buffer) - offset >= self._needed:
+            self._needed = self._length_at(offset)
+            if len(self._buffer) - offset < self._needed:
                 break
-            middle = at + _HEADER.size + _HEADER.unpack_from(self._buffer, at)[1]
-            start, at = at + _HEADER.size, at + self._needed
-            names, rest = self._buffer[start:middle], self._buffer[middle:at]
+            middle = offset + _HEADER.size + _HEADER.unpack_from(self._buffer, offset)[1]
+            start, offset = offset + _HEADER.size, offset + self._needed
+            recipients, payload = self._buffer[start:middle], self._buffer[middle:offset]
             self._needed = _HEADER.size
             if not self.sender:
-                self._hear_hello(names, rest)
-            elif joined and joined[-1][0] == names:
-                joined[-1][1].append(rest)
+                self._handle_hello(recipients, payload)
+            elif merged and merged[-1][0] == recipients:
+                merged[-1][1].append(payload)
             else:
-                joined.append((names, [rest]))
-        del self._buffer[:at]
-        return [(bytes(names), b"".join(pieces)) for names, pieces in joined]
+                merged.append((recipients, [payload]))
+        del self._buffer[:offset]
+        return [(bytes(recipients), b"".join(pieces)) for recipients, pieces in merged]
 
-    def _length_at(self, at: int) -> int:
-        """Validate the header of the frame at offset `at`, and return the frame's length including the
+    def _length_at(self, offset: int) -> int:
+        """Validate the header of the frame at offset `offset`, and return the frame's length including the
         header.
         """
-        kind, first_bytes, second_bytes = _HEADER.unpack_from(self._buffer, at)
+        kind, first_bytes, second_bytes = _HEADER.unpack_from(self._buffer, offset)
         if kind != (_BATCH if self.sender else _HELLO):
             raise LinkError(f"received an unexpected frame of kind {kind}")
         if first_bytes > _NODES_BYTES_MAX or second_bytes > _BATCH_BYTES_MAX:
             raise LinkError(f"received an oversized frame of {first_bytes + second_bytes} bytes")
         return int(_HEADER.size + first_bytes + second_bytes)
 
-    def _hear_hello(self, sender: bytearray, protocol: bytearray) -> None:
+    def _handle_hello(self, sender: bytearray, protocol: bytearray) -> None:
         if protocol != _PROTOCOL or not sender:
             raise LinkError("the peer uses a different link protocol")
         self.sender = sender.decode(errors="replace")

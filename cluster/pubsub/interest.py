@@ -16,12 +16,12 @@ import attrs
 from pycluster.cluster.messages.local import MessageError, encode
 from pycluster.cluster.messages.pubsub import (
     NodeSubscriptions,
-    PeerBegins,
-    PeerComplete,
-    PeerGone,
+    PeerDisconnected,
+    PeerListingBegin,
+    PeerListingComplete,
     PeerSubscriptions,
+    SubscriptionKind,
     SubscriptionsBegin,
-    Topic,
 )
 from pycluster.cluster.view import NodeId
 from pycluster.runtime.frames import encode_frame
@@ -29,11 +29,11 @@ from pycluster.runtime.frames import encode_frame
 NAMES_PER_NODE_MAX = 1_000_000
 """The maximum number of channels and patterns that one node can announce."""
 
-PARTS_COUNT = 1_024
+BUCKET_COUNT = 1_024
 """The number of buckets that a node's names are hashed into: about a thousand each for a million names."""
 
-PORTION_NAMES = 250
-PORTION_BYTES = 1 << 20
+CHUNK_NAMES_MAX = 250
+CHUNK_BYTES_MAX = 1 << 20
 """The maximum total size of the names in one message, unless it holds a single name."""
 
 PENDING_BYTES_MAX = 32 << 20
@@ -44,18 +44,18 @@ class TooManyNamesError(Exception):
     """A node has exceeded `NAMES_PER_NODE_MAX`. The excess names are not announced to other nodes."""
 
 
-def portions(names: Iterable[bytes]) -> Iterator[tuple[bytes, ...]]:
+def chunk_names(names: Iterable[bytes]) -> Iterator[tuple[bytes, ...]]:
     """Split names into message-sized chunks, preserving their order. Yields nothing if there are no names."""
-    portion: list[bytes] = []
-    portion_bytes = 0
+    chunk: list[bytes] = []
+    chunk_bytes = 0
     for name in names:
-        if portion and (portion_bytes + len(name) > PORTION_BYTES or len(portion) == PORTION_NAMES):
-            yield tuple(portion)
-            portion, portion_bytes = [], 0
-        portion.append(name)
-        portion_bytes += len(name)
-    if portion:
-        yield tuple(portion)
+        if chunk and (chunk_bytes + len(name) > CHUNK_BYTES_MAX or len(chunk) == CHUNK_NAMES_MAX):
+            yield tuple(chunk)
+            chunk, chunk_bytes = [], 0
+        chunk.append(name)
+        chunk_bytes += len(name)
+    if chunk:
+        yield tuple(chunk)
 
 
 @attrs.define
@@ -63,97 +63,101 @@ class NameSet:
     """A set of names that can be iterated and freed incrementally while it is being modified."""
 
     count: int = 0
-    _parts: defaultdict[int, set[bytes]] = attrs.field(factory=lambda: defaultdict(set), init=False)
+    _buckets: defaultdict[int, set[bytes]] = attrs.field(factory=lambda: defaultdict(set), init=False)
 
     def add(self, names: Iterable[bytes]) -> None:
         """Add names, ignoring duplicates."""
         for name in names:
-            part = self._parts[hash(name) % PARTS_COUNT]
-            self.count += name not in part
-            part.add(name)
+            bucket = self._buckets[hash(name) % BUCKET_COUNT]
+            self.count += name not in bucket
+            bucket.add(name)
 
     def remove(self, names: Iterable[bytes]) -> None:
         """Remove names, ignoring those that are absent."""
         for name in names:
-            part = self._parts[hash(name) % PARTS_COUNT]
-            self.count -= name in part
-            part.discard(name)
+            bucket = self._buckets[hash(name) % BUCKET_COUNT]
+            self.count -= name in bucket
+            bucket.discard(name)
 
-    def walk(self) -> Iterator[tuple[bytes, ...]]:
+    def iter_chunks(self) -> Iterator[tuple[bytes, ...]]:
         """Yield all names in chunks, each computed lazily.
 
         Like `SCAN`, it includes every name that is present throughout. It omits any name that is absent when
         its chunk is produced.
         """
         gathered: list[bytes] = []
-        indexes = [index for index, part in self._parts.items() if part]
+        indexes = [index for index, bucket in self._buckets.items() if bucket]
         for index in indexes:
-            gathered += self._parts.get(index, ())
-            if len(gathered) >= PORTION_NAMES or index == indexes[-1]:
-                for portion in portions(gathered):
+            gathered += self._buckets.get(index, ())
+            if len(gathered) >= CHUNK_NAMES_MAX or index == indexes[-1]:
+                for chunk in chunk_names(gathered):
                     yield tuple(
-                        name for name in portion if name in self._parts.get(hash(name) % PARTS_COUNT, ())
+                        name for name in chunk if name in self._buckets.get(hash(name) % BUCKET_COUNT, ())
                     )
                 gathered = []
 
-    def drop_some(self) -> bool:
+    def free_incrementally(self) -> bool:
         """Free one bucket of names. Return False when none remain."""
-        if self._parts:
-            self._parts.popitem()
-        return bool(self._parts)
+        if self._buckets:
+            self._buckets.popitem()
+        return bool(self._buckets)
 
 
 class PeerKind(enum.Enum):
     """The kind of a peer, which determines whose subscriptions it receives and where its own are sent."""
 
-    HERE = enum.auto()
+    LOCAL_NODE = enum.auto()
     """A node of this host. It receives the subscriptions of all other nodes, and its own go to all peers."""
-    ELSEWHERE = enum.auto()
+    REMOTE_NODE = enum.auto()
     """A node of another host. Its subscriptions are sent to the local nodes."""
     HOST = enum.auto()
     """Another host. It receives the subscriptions of the local nodes."""
 
 
 @attrs.define
-class _Node:
+class _Peer:
     """A connected node or host."""
 
     shard: str
-    kind: PeerKind = PeerKind.HERE
+    kind: PeerKind = PeerKind.LOCAL_NODE
     link: str | None = None
     """The socket at which other nodes reach this node; None until it has been announced."""
     is_complete: bool = False
-    names: dict[Topic, NameSet] = attrs.field(factory=lambda: {topic: NameSet() for topic in Topic})
+    names: dict[SubscriptionKind, NameSet] = attrs.field(
+        factory=lambda: {topic: NameSet() for topic in SubscriptionKind}
+    )
     pending: deque[bytes] = attrs.field(factory=deque)
     """Queued frames with changes to other nodes' subscriptions."""
     pending_bytes: int = 0
-    lists: dict[NodeId, Iterator[bytes]] = attrs.field(factory=dict)
+    listings: dict[NodeId, Iterator[bytes]] = attrs.field(factory=dict)
     """For each other node, a lazy iterator over the frames of its complete subscription listing."""
 
-    def hears(self, speaker: "_Node", topic: Topic | None = None) -> bool:
-        """Whether this peer receives the subscriptions of `speaker`: those of kind `topic`, or any if
+    def receives_from(self, source: "_Peer", topic: SubscriptionKind | None = None) -> bool:
+        """Whether this peer receives the subscriptions of `source`: those of kind `topic`, or any if
         None.
         """
         if self.kind is PeerKind.HOST:
-            return speaker.kind is PeerKind.HERE
-        return self.kind is PeerKind.HERE and (topic is not Topic.SHARD or self.shard == speaker.shard)
+            return source.kind is PeerKind.LOCAL_NODE
+        return self.kind is PeerKind.LOCAL_NODE and (
+            topic is not SubscriptionKind.SHARD or self.shard == source.shard
+        )
 
 
-class Interest:
+class SubscriptionTable:
     """The subscriptions of all connected nodes, and the updates queued for each peer."""
 
     def __init__(self) -> None:
-        self._nodes: dict[NodeId, _Node] = {}
+        self._nodes: dict[NodeId, _Peer] = {}
         self._garbage: list[NameSet] = []
 
-    def handle_connected(self, node_id: NodeId, shard: str, kind: PeerKind = PeerKind.HERE) -> None:
+    def handle_connected(self, node_id: NodeId, shard: str, kind: PeerKind = PeerKind.LOCAL_NODE) -> None:
         """Register a peer with no subscriptions, and queue the listings of the other nodes for it."""
         self.handle_lost(node_id)
-        node = _Node(shard, kind)
+        node = _Peer(shard, kind)
         self._nodes[node_id] = node
         for other_id, other in self._nodes.items():
-            if other.link is not None and node.hears(other):
-                node.lists[other_id] = self._list(other_id, other, node)
+            if other.link is not None and node.receives_from(other):
+                node.listings[other_id] = self._listing_frames(other_id, other, node)
 
     def handle_lost(self, node_id: NodeId) -> None:
         """Remove a disconnected peer, and notify the others."""
@@ -162,18 +166,18 @@ class Interest:
             return
         self._garbage += node.names.values()
         for other in self._nodes.values():
-            other.lists.pop(node_id, None)
-        self._send_others(node_id, node, PeerGone(node_id=node_id))
+            other.listings.pop(node_id, None)
+        self._broadcast(node_id, node, PeerDisconnected(node_id=node_id))
 
     def handle_begin(self, node_id: NodeId, message: SubscriptionsBegin) -> None:
         """Reset a node's subscriptions, because it is starting a complete listing."""
         node = self._nodes[node_id]
         self._garbage += node.names.values()
-        node.names = {topic: NameSet() for topic in Topic}
+        node.names = {topic: NameSet() for topic in SubscriptionKind}
         node.link, node.is_complete = message.link, False
         for other_id, other in self._nodes.items():
-            if other_id != node_id and other.hears(node):
-                other.lists[node_id] = self._list(node_id, node, other)
+            if other_id != node_id and other.receives_from(node):
+                other.listings[node_id] = self._listing_frames(node_id, node, other)
 
     def handle_subscriptions(self, node_id: NodeId, message: NodeSubscriptions) -> None:
         """Apply a node's added and removed subscriptions, and forward them to the other peers.
@@ -187,22 +191,22 @@ class Interest:
             raise MessageError("received subscriptions before SubscriptionsBegin")
         names = node.names[message.topic]
         names.remove(message.removed)
-        room = max(NAMES_PER_NODE_MAX - sum(names.count for names in node.names.values()), 0)
-        added = message.added[:room]
+        capacity = max(NAMES_PER_NODE_MAX - sum(names.count for names in node.names.values()), 0)
+        added = message.added[:capacity]
         names.add(added)
         peer = PeerSubscriptions(node_id=node_id, topic=message.topic, added=added, removed=message.removed)
-        self._send_others(node_id, node, peer, topic=message.topic)
-        if left_out := len(message.added) - len(added):
+        self._broadcast(node_id, node, peer, topic=message.topic)
+        if dropped := len(message.added) - len(added):
             raise TooManyNamesError(
-                f"node {node_id} exceeds the subscription limit by {left_out} channels or patterns"
+                f"node {node_id} exceeds the subscription limit by {dropped} channels or patterns"
             )
 
     def handle_complete(self, node_id: NodeId) -> None:
         """Mark a node's subscription listing as complete."""
         node = self._nodes[node_id]
         node.is_complete = True
-        # Peers that are still receiving the listing get `PeerComplete` at its end instead.
-        self._send_others(node_id, node, PeerComplete(node_id=node_id), unless_listed=True)
+        # Peers that are still receiving the listing get `PeerListingComplete` at its end instead.
+        self._broadcast(node_id, node, PeerListingComplete(node_id=node_id), skip_if_listing=True)
 
     def take_changes(self, node_id: NodeId) -> deque[bytes]:
         """Take the queued frames with subscription changes for a peer."""
@@ -210,16 +214,16 @@ class Interest:
         changes, node.pending, node.pending_bytes = node.pending, deque(), 0
         return changes
 
-    def next_listed(self, node_id: NodeId) -> bytes | None:
+    def next_listing_frame(self, node_id: NodeId) -> bytes | None:
         """Return the next frame of the complete listings for a peer. Listings are sent before later
         changes.
         """
-        lists = self._nodes[node_id].lists
-        while lists:
-            other_id, frames = next(iter(lists.items()))
+        listings = self._nodes[node_id].listings
+        while listings:
+            other_id, frames = next(iter(listings.items()))
             if (frame := next(frames, None)) is not None:
                 return frame
-            del lists[other_id]
+            del listings[other_id]
         return None
 
     def link_of(self, node_id: NodeId) -> str | None:
@@ -227,48 +231,48 @@ class Interest:
         node = self._nodes.get(node_id)
         return None if node is None else node.link
 
-    def has_lists(self, node_id: NodeId) -> bool:
+    def has_pending_listings(self, node_id: NodeId) -> bool:
         """Whether complete listings are still queued for a peer."""
-        return bool(self._nodes[node_id].lists)
+        return bool(self._nodes[node_id].listings)
 
-    def is_behind(self, node_id: NodeId) -> bool:
+    def is_backlogged(self, node_id: NodeId) -> bool:
         """Whether a peer's backlog exceeds `PENDING_BYTES_MAX`."""
         node = self._nodes.get(node_id)
         return node is not None and node.pending_bytes > PENDING_BYTES_MAX
 
-    def drop_some(self) -> bool:
+    def free_incrementally(self) -> bool:
         """Free one bucket of discarded names. Return False when none remain."""
-        if self._garbage and not self._garbage[-1].drop_some():
+        if self._garbage and not self._garbage[-1].free_incrementally():
             self._garbage.pop()
         return bool(self._garbage)
 
-    def _list(self, node_id: NodeId, node: _Node, listener: _Node) -> Iterator[bytes]:
+    def _listing_frames(self, node_id: NodeId, node: _Peer, listener: _Peer) -> Iterator[bytes]:
         """Yield the frames that list all of a node's subscriptions that `listener` should receive.
 
         Each frame is current when it is produced, and later changes are sent after it.
         """
-        yield _frame(PeerBegins(node_id=node_id, link=node.link or ""))
+        yield _frame(PeerListingBegin(node_id=node_id, link=node.link or ""))
         for topic, names in node.names.items():
-            if listener.hears(node, topic):
-                for portion in names.walk():
-                    yield _frame(PeerSubscriptions(node_id=node_id, topic=topic, added=portion))
+            if listener.receives_from(node, topic):
+                for chunk in names.iter_chunks():
+                    yield _frame(PeerSubscriptions(node_id=node_id, topic=topic, added=chunk))
         if node.is_complete:
-            yield _frame(PeerComplete(node_id=node_id))
+            yield _frame(PeerListingComplete(node_id=node_id))
 
-    def _send_others(
+    def _broadcast(
         self,
         node_id: NodeId,
-        node: _Node,
+        node: _Peer,
         message: object,
         *,
-        topic: Topic | None = None,
-        unless_listed: bool = False,
+        topic: SubscriptionKind | None = None,
+        skip_if_listing: bool = False,
     ) -> None:
         frame: bytes | None = None
         for other_id, other in self._nodes.items():
-            if other_id == node_id or not other.hears(node, topic):
+            if other_id == node_id or not other.receives_from(node, topic):
                 continue
-            if unless_listed and node_id in other.lists:
+            if skip_if_listing and node_id in other.listings:
                 continue
             # Encode the frame once for all recipients.
             frame = frame or _frame(message)

@@ -6,38 +6,38 @@ from collections.abc import Callable
 from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.peers import (
     Accept,
-    AcceptAmended,
+    AcceptDelta,
     Accepted,
-    Canvass,
-    CanvassAnswer,
-    Outvoted,
+    Nack,
     Prepare,
+    PreVote,
+    PreVoteReply,
     Promise,
-    Recall,
-    Recalled,
+    PromiseQuery,
+    PromiseQueryReply,
     VoterReport,
 )
 from pycluster.cluster.votes.ballots import Coordinator
 from pycluster.cluster.votes.outbox import Outbox
-from pycluster.cluster.votes.recollection import Recollection
-from pycluster.cluster.votes.voter import Vote, Voter
+from pycluster.cluster.votes.recollection import StaleStateCheck
+from pycluster.cluster.votes.voter import Acceptor, AcceptorState
 
-Message = (
-    AcceptAmended
+ConsensusMessage = (
+    AcceptDelta
     | Accept
     | Accepted
-    | Canvass
-    | CanvassAnswer
-    | Outvoted
+    | PreVote
+    | PreVoteReply
+    | Nack
     | Prepare
     | Promise
-    | Recall
-    | Recalled
+    | PromiseQuery
+    | PromiseQueryReply
 )
 """The messages of the consensus protocol."""
 
 
-class Agreement:
+class PaxosParticipant:
     """Combines the acceptor, the proposer and the startup check for stale persistent state.
 
     Args:
@@ -45,28 +45,28 @@ class Agreement:
         host_id: This host.
         outbox: Collects outgoing messages.
         rng: The source of jitter for election timeouts.
-        on_count: Called with each map version that this host commits.
+        on_commit: Called with each map version that this host commits.
         now_ms: The monotonic start time.
     """
 
     def __init__(
         self,
-        vote: Vote,
+        acceptor_state: AcceptorState,
         host_id: HostId,
         outbox: Outbox,
         rng: random.Random,
-        on_count: Callable[[ClusterMap], None],
+        on_commit: Callable[[ClusterMap], None],
         *,
         now_ms: int,
     ) -> None:
-        self.voter = Voter(vote, host_id, outbox)
-        self.coordinator = Coordinator(self.voter, host_id, outbox, rng, on_count, now_ms=now_ms)
-        self._recollection = Recollection(vote, host_id, outbox, now_ms=now_ms)
+        self.acceptor = Acceptor(acceptor_state, host_id, outbox)
+        self.coordinator = Coordinator(self.acceptor, host_id, outbox, rng, on_commit, now_ms=now_ms)
+        self._stale_state_check = StaleStateCheck(acceptor_state, host_id, outbox, now_ms=now_ms)
 
     def handle_message(
         self,
         sender: HostId,
-        message: Message,
+        message: ConsensusMessage,
         cluster_map: ClusterMap,
         report: Callable[[], VoterReport],
         *,
@@ -81,47 +81,47 @@ class Agreement:
             report: Builds this host's voter report, which is piggybacked on `Accepted`.
             now_ms: The monotonic time.
         """
-        whole = self.voter.whole(message) if isinstance(message, AcceptAmended) else message
-        if isinstance(whole, Promise | Accepted | Prepare | Accept):
-            self._recollection.hear(sender, whole)
-        if isinstance(whole, Prepare | Accept) and not self._recollection.may_vote:
+        expanded = self.acceptor.expand_delta(message) if isinstance(message, AcceptDelta) else message
+        if isinstance(expanded, Promise | Accepted | Prepare | Accept):
+            self._stale_state_check.record_promise(sender, expanded)
+        if isinstance(expanded, Prepare | Accept) and not self._stale_state_check.may_vote:
             return
-        match whole:
-            case Recall():
-                self._recollection.handle_recall(sender)
-            case Recalled():
-                self._recollection.handle_recalled(sender, whole)
-            case Canvass():
-                self.coordinator.handle_canvass(sender, whole, now_ms=now_ms)
-            case CanvassAnswer():
-                self.coordinator.handle_canvass_answer(sender, whole, cluster_map, now_ms=now_ms)
+        match expanded:
+            case PromiseQuery():
+                self._stale_state_check.handle_query(sender)
+            case PromiseQueryReply():
+                self._stale_state_check.handle_reply(sender, expanded)
+            case PreVote():
+                self.coordinator.handle_pre_vote(sender, expanded, now_ms=now_ms)
+            case PreVoteReply():
+                self.coordinator.handle_pre_vote_reply(sender, expanded, cluster_map, now_ms=now_ms)
             case Prepare():
-                self.voter.handle_prepare(sender, whole)
-                if self.voter.vote.promised == whole.ballot:
-                    self.coordinator.give_way(whole.ballot, now_ms=now_ms)
+                self.acceptor.handle_prepare(sender, expanded)
+                if self.acceptor.state.promised == expanded.ballot:
+                    self.coordinator.defer_to_candidate(expanded.ballot, now_ms=now_ms)
             case Promise():
-                self.coordinator.handle_promise(sender, whole, now_ms=now_ms)
+                self.coordinator.handle_promise(sender, expanded, now_ms=now_ms)
             case Accept():
-                self.voter.handle_accept(sender, whole, report)
-                self.coordinator.hear(whole.ballot, now_ms=now_ms)
+                self.acceptor.handle_accept(sender, expanded, report)
+                self.coordinator.handle_heartbeat(expanded.ballot, now_ms=now_ms)
             case Accepted():
-                self.coordinator.handle_accepted(sender, whole, now_ms=now_ms)
-            case Outvoted():
-                self.coordinator.handle_outvoted(whole, now_ms=now_ms)
+                self.coordinator.handle_accepted(sender, expanded, now_ms=now_ms)
+            case Nack():
+                self.coordinator.handle_nack(expanded, now_ms=now_ms)
 
-    def may_give_leases(self, *, now_ms: int) -> bool:
+    def may_grant_leases(self, *, now_ms: int) -> bool:
         """Whether this host's persistent state can be trusted enough to grant leases."""
-        return self._recollection.may_give_leases(now_ms=now_ms)
+        return self._stale_state_check.may_grant_leases(now_ms=now_ms)
 
     def handle_time(self, cluster_map: ClusterMap, *, now_ms: int) -> None:
         """Run the timers that are due."""
-        self._recollection.handle_time(cluster_map, now_ms=now_ms)
-        if self._recollection.may_vote:
+        self._stale_state_check.handle_time(cluster_map, now_ms=now_ms)
+        if self._stale_state_check.may_vote:
             self.coordinator.handle_time(cluster_map, now_ms=now_ms)
 
     def next_deadline_ms(self, cluster_map: ClusterMap) -> int | None:
         """Return when :meth:`handle_time` must next be called, or None if no timer is pending."""
-        deadlines = [self._recollection.next_deadline_ms()]
-        if self._recollection.may_vote:
+        deadlines = [self._stale_state_check.next_deadline_ms()]
+        if self._stale_state_check.may_vote:
             deadlines.append(self.coordinator.next_deadline_ms(cluster_map))
         return min((each for each in deadlines if each is not None), default=None)

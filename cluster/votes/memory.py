@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 import attrs
 from attrs.validators import instance_of
 
-from pycluster.cluster.charter.changes import amend
+from pycluster.cluster.charter.changes import apply_changes
 from pycluster.cluster.charter.charter import (
     ClusterMap,
     HostId,
@@ -21,16 +21,16 @@ from pycluster.cluster.messages.peers import Ballot
 from pycluster.cluster.plan import PlanError, PlannedNode
 from pycluster.cluster.slots import split_evenly
 from pycluster.cluster.view import ClusterView, Role, ShardId, is_counter, is_hex_id
-from pycluster.cluster.votes.voter import Vote
+from pycluster.cluster.votes.voter import AcceptorState
 from pycluster.cluster.wire import wire_names
 
-UNKNOWN_RUN = "0" * 40
+UNKNOWN_RUN_ID = "0" * 40
 """A placeholder run id for an incarnation that predates the recording of run ids."""
 
 
-@wire_names(cluster_map="charter")
+@wire_names(acceptor_state="vote", cluster_map="charter")
 @attrs.frozen(kw_only=True)
-class Memory:
+class PersistentState:
     """The state that a host persists: its id, the number of times its bus has started, and its acceptor
     state.
 
@@ -39,25 +39,25 @@ class Memory:
 
     host_id: HostId = attrs.field(validator=is_hex_id)
     incarnation: int = attrs.field(validator=[instance_of(int), is_counter])
-    vote: Vote
+    acceptor_state: AcceptorState
     cluster_map: ClusterMap | None = None
 
     @property
-    def known(self) -> ClusterMap:
+    def committed_map(self) -> ClusterMap:
         """The latest cluster map that is known to be committed."""
-        accepted = self.vote.accepted
+        accepted = self.acceptor_state.accepted
         # A map that a sole voter has persisted is committed.
-        is_alone = accepted.has_majority({self.host_id})
-        return accepted if is_alone or self.cluster_map is None else self.cluster_map
+        is_sole_voter = accepted.has_quorum({self.host_id})
+        return accepted if is_sole_voter or self.cluster_map is None else self.cluster_map
 
 
-def first_memory(cluster_map: ClusterMap, host_id: HostId, *, incarnation: int = 0) -> Memory:
+def initial_state(cluster_map: ClusterMap, host_id: HostId, *, incarnation: int = 0) -> PersistentState:
     """Create the initial persistent state of a host from a cluster map."""
     ballot = Ballot(number=0, host_id=host_id)
-    return Memory(
+    return PersistentState(
         host_id=host_id,
         incarnation=incarnation,
-        vote=Vote(promised=ballot, accepted_ballot=ballot, accepted=cluster_map),
+        acceptor_state=AcceptorState(promised=ballot, accepted_ballot=ballot, accepted=cluster_map),
     )
 
 
@@ -106,12 +106,12 @@ def initial_cluster_map(
         for epoch, primary in enumerate(primaries, start=1)
     )
     members = tuple(
-        member_of(planned, host_id, shard_ids[planned.replica_of or planned.node_id]) for planned in plan
+        member_record(planned, host_id, shard_ids[planned.replica_of or planned.node_id]) for planned in plan
     )
-    return _charter(cluster_id, len(shards), host_id, members, shards)
+    return _single_host_map(cluster_id, len(shards), host_id, members, shards)
 
 
-def member_of(planned: PlannedNode, host_id: HostId, shard_id: ShardId) -> MemberRecord:
+def member_record(planned: PlannedNode, host_id: HostId, shard_id: ShardId) -> MemberRecord:
     """Create the cluster map record for a planned node."""
     return MemberRecord(
         node_id=planned.node_id,
@@ -125,7 +125,7 @@ def member_of(planned: PlannedNode, host_id: HostId, shard_id: ShardId) -> Membe
     )
 
 
-def joining(
+def add_member_changes(
     cluster_map: ClusterMap, plan: Iterable[PlannedNode], host_id: HostId, *, new_id: Callable[[], str]
 ) -> list[AddMember]:
     """Return one `AddMember` change for each planned node that is not a member yet.
@@ -138,12 +138,12 @@ def joining(
     for planned in sorted(plan, key=lambda planned: planned.replica_of is not None):
         if planned.node_id not in shard_ids:
             shard_ids[planned.node_id] = shard_ids.get(planned.replica_of or "") or new_id()
-            member = member_of(planned, host_id, shard_ids[planned.node_id])
+            member = member_record(planned, host_id, shard_ids[planned.node_id])
             changes.append(AddMember(member=member, plain_port=planned.plain_port))
     return changes
 
 
-def with_members_of(
+def with_planned_members(
     cluster_map: ClusterMap, plan: Iterable[PlannedNode], host_id: HostId, *, new_id: Callable[[], str]
 ) -> ClusterMap:
     """Return the next map version with all planned nodes added, or the same map if it already has them.
@@ -151,12 +151,12 @@ def with_members_of(
     Raises:
         PlanError: a node conflicts with the map.
     """
-    changes = joining(cluster_map, plan, host_id, new_id=new_id)
+    changes = add_member_changes(cluster_map, plan, host_id, new_id=new_id)
     if not changes:
         return cluster_map
-    changed, refused = amend(cluster_map, changes)
-    if refused:
-        raise PlanError(refused[0][1])
+    changed, rejected = apply_changes(cluster_map, changes)
+    if rejected:
+        raise PlanError(rejected[0][1])
     return changed
 
 
@@ -174,7 +174,7 @@ def cluster_map_from_view(view: ClusterView, host_id: HostId) -> ClusterMap:
             entry_version=max(primary.config_epoch, 1),
             primary_id=primary.node_id,
             in_sync_set=tuple(
-                Incarnation(node_id=replica.node_id, run_id=UNKNOWN_RUN)
+                Incarnation(node_id=replica.node_id, run_id=UNKNOWN_RUN_ID)
                 for replica in view.replicas_of(primary)
             ),
             plain_port=primary.plain_port,
@@ -194,10 +194,10 @@ def cluster_map_from_view(view: ClusterView, host_id: HostId) -> ClusterMap:
         )
         for node in view.nodes
     )
-    return _charter(view.cluster_id, max(view.current_epoch, 1), host_id, members, shards)
+    return _single_host_map(view.cluster_id, max(view.current_epoch, 1), host_id, members, shards)
 
 
-def _charter(
+def _single_host_map(
     cluster_id: str,
     version: int,
     host_id: HostId,
@@ -209,7 +209,7 @@ def _charter(
             cluster_id=cluster_id,
             version=version,
             voters=(host_id,),
-            voters_before=(host_id,),
+            previous_voters=(host_id,),
             hosts=(HostRecord(host_id=host_id),),
             members=members,
             shards=shards,

@@ -4,14 +4,14 @@ from collections.abc import Callable
 
 import attrs
 
-from pycluster.cluster.charter.amendment import amended
+from pycluster.cluster.charter.amendment import apply_delta
 from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.peers import (
     Accept,
-    AcceptAmended,
+    AcceptDelta,
     Accepted,
     Ballot,
-    Outvoted,
+    Nack,
     Prepare,
     Promise,
     VoterReport,
@@ -20,7 +20,7 @@ from pycluster.cluster.votes.outbox import Outbox
 
 
 @attrs.frozen(kw_only=True)
-class Vote:
+class AcceptorState:
     """The acceptor's durable state. It is persisted before any reply that depends on it is sent."""
 
     promised: Ballot
@@ -28,11 +28,11 @@ class Vote:
     accepted: ClusterMap
 
 
-class Voter:
+class Acceptor:
     """The Paxos acceptor of one host."""
 
-    def __init__(self, vote: Vote, host_id: HostId, outbox: Outbox) -> None:
-        self.vote = vote
+    def __init__(self, state: AcceptorState, host_id: HostId, outbox: Outbox) -> None:
+        self.state = state
         self._host_id = host_id
         self._outbox = outbox
 
@@ -40,51 +40,51 @@ class Voter:
         """Handle phase 1: promise to reject lower ballots, or nack if a higher ballot was already
         promised.
         """
-        if message.ballot < self.vote.promised:
-            self._outvote(sender, message.ballot)
+        if message.ballot < self.state.promised:
+            self._send_nack(sender, message.ballot)
             return
-        answer = Promise(
-            ballot=message.ballot, accepted_ballot=self.vote.accepted_ballot, accepted=self.vote.accepted
+        reply = Promise(
+            ballot=message.ballot, accepted_ballot=self.state.accepted_ballot, accepted=self.state.accepted
         )
         if sender == self._host_id:
             # A candidate's own promise was persisted before it sent `Prepare`.
-            self._outbox.send(sender, answer)
+            self._outbox.send(sender, reply)
             return
-        self.vote = attrs.evolve(self.vote, promised=message.ballot)
-        self._outbox.send_saved(sender, answer)
+        self.state = attrs.evolve(self.state, promised=message.ballot)
+        self._outbox.send_after_save(sender, reply)
 
     def handle_accept(self, sender: HostId, message: Accept, report: Callable[[], VoterReport]) -> None:
         """Handle phase 2: accept the map, or nack if a higher ballot was promised.
 
         A delayed `Accept` for an older version of the same ballot is acknowledged but not stored.
         """
-        if message.ballot < self.vote.promised:
-            self._outvote(sender, message.ballot)
+        if message.ballot < self.state.promised:
+            self._send_nack(sender, message.ballot)
             return
         is_older = (
-            message.ballot == self.vote.accepted_ballot
-            and message.cluster_map.version < self.vote.accepted.version
+            message.ballot == self.state.accepted_ballot
+            and message.cluster_map.version < self.state.accepted.version
         )
         if not is_older:
-            self.vote = Vote(
+            self.state = AcceptorState(
                 promised=message.ballot, accepted_ballot=message.ballot, accepted=message.cluster_map
             )
-        answer = Accepted(ballot=message.ballot, version=message.cluster_map.version, report=report())
-        self._outbox.send_saved(sender, answer)
+        reply = Accepted(ballot=message.ballot, version=message.cluster_map.version, report=report())
+        self._outbox.send_after_save(sender, reply)
 
-    def whole(self, message: AcceptAmended) -> Accept | None:
+    def expand_delta(self, message: AcceptDelta) -> Accept | None:
         """Expand a delta into a complete `Accept`. Return None if the last accepted map is not the delta's
         base.
         """
-        cluster_map = amended(self.vote.accepted, message.amendment)
+        cluster_map = apply_delta(self.state.accepted, message.delta)
         return None if cluster_map is None else Accept(ballot=message.ballot, cluster_map=cluster_map)
 
-    def promise_self(self, ballot: Ballot) -> None:
+    def promise_own_ballot(self, ballot: Ballot) -> None:
         """Promise this host's own ballot before `Prepare` is sent, so that a restart cannot reuse the
         ballot.
         """
-        self.vote = attrs.evolve(self.vote, promised=ballot)
+        self.state = attrs.evolve(self.state, promised=ballot)
         self._outbox.must_save = True
 
-    def _outvote(self, sender: HostId, ballot: Ballot) -> None:
-        self._outbox.send(sender, Outvoted(ballot=ballot, promised=self.vote.promised))
+    def _send_nack(self, sender: HostId, ballot: Ballot) -> None:
+        self._outbox.send(sender, Nack(ballot=ballot, promised=self.state.promised))

@@ -7,8 +7,8 @@ from typing import Protocol
 
 import attrs
 
-from pycluster.cluster.care.handover import Outcome
-from pycluster.cluster.topology import NOT_HEARD
+from pycluster.cluster.care.handover import SwitchoverOutcome
+from pycluster.cluster.topology import NO_VIEW_YET
 from pycluster.cluster.view import ClusterView, NodeId, NodeRecord, Role
 from pycluster.node.answers import OK, Answer, CommandError, Verbatim
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
@@ -96,7 +96,7 @@ class ClusterCommands:
         """``CLUSTER MYSHARDID``"""
         standing = self._standing()
         if not standing.heard:
-            raise CommandError(f"CLUSTERDOWN {NOT_HEARD}")
+            raise CommandError(f"CLUSTERDOWN {NO_VIEW_YET}")
         return standing.replies.me.shard_id
 
     def links(self, _call: Call) -> Answer:
@@ -126,8 +126,8 @@ class ClusterCommands:
             raise CommandError("ERR syntax error")
         if self._replies.me.role is Role.PRIMARY:
             raise CommandError("ERR You should send CLUSTER FAILOVER to a replica")
-        problem = await self._hand_over(to_me=True, is_forced=bool(words))
-        if problem == Outcome.PRIMARY_DOWN.value:
+        problem = await self._hand_over(promote_self=True, is_forced=bool(words))
+        if problem == SwitchoverOutcome.PRIMARY_DOWN.value:
             raise CommandError("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE")
         if problem:
             raise CommandError(f"ERR {problem}")

@@ -10,7 +10,7 @@ from functools import cached_property
 import attrs
 
 from pycluster.cluster.slots import SlotRange
-from pycluster.cluster.topology import EndpointType, endpoint, shown_ip, shown_port
+from pycluster.cluster.topology import EndpointType, advertised_ip, advertised_port, endpoint
 from pycluster.cluster.view import ClusterView, Health, LinkState, NodeId, NodeRecord, OpenSlot, Role
 from pycluster.node.answers import Plain
 
@@ -72,7 +72,7 @@ class ClusterReplies:
             offsets: Replication offsets by node; missing nodes show 0. Offsets change constantly, so this
                 reply is not cached.
         """
-        shard_ids = dict.fromkeys(node.shard_id for node in (*self.view.owners, *self.view.nodes))
+        shard_ids = dict.fromkeys(node.shard_id for node in (*self.view.slot_owners, *self.view.nodes))
         return [self._shard(self.view.shard(shard_id), local_address, offsets) for shard_id in shard_ids]
 
     def nodes(self, local_address: str) -> str:
@@ -123,7 +123,7 @@ class ClusterReplies:
             "cluster_voting_nodes_pfail": primaries[Health.PFAIL],
             "cluster_voting_nodes_fail": primaries[Health.FAIL],
             "cluster_known_nodes": len(self.view.nodes),
-            "cluster_size": len(self.view.owners),
+            "cluster_size": len(self.view.slot_owners),
             "cluster_current_epoch": self.view.current_epoch,
             "cluster_my_epoch": self._epoch(self._me),
             "cluster_stats_messages_sent": counters.sent_count,
@@ -134,7 +134,7 @@ class ClusterReplies:
 
     @cached_property
     def _address_matters(self) -> bool:
-        return not all(shown_ip(node) for node in self.view.nodes)
+        return not all(advertised_ip(node) for node in self.view.nodes)
 
     def _once(self, name: str, local_address: str, render: Callable[[str], Plain]) -> Plain:
         key = (name, local_address if self._address_matters else "")
@@ -146,7 +146,7 @@ class ClusterReplies:
 
     def _slots(self, local_address: str) -> Plain:
         entries: dict[SlotRange, Plain] = {}
-        for primary in self.view.owners:
+        for primary in self.view.slot_owners:
             up = [replica for replica in self.view.replicas_of(primary) if not replica.is_failing]
             members = [self._slots_node(node, local_address) for node in (primary, *up)]
             entries |= {slots: [slots.start, slots.end, *members] for slots in primary.slots}
@@ -165,7 +165,7 @@ class ClusterReplies:
         connected = mine or node.link is LinkState.CONNECTED
         fields = (
             node.node_id,
-            f"{_ip(node, local_address)}:{shown_port(node)}@{node.bus_port}"
+            f"{_ip(node, local_address)}:{advertised_port(node)}@{node.bus_port}"
             + (f",{node.announced.hostname}" if node.announced.hostname else ""),
             ",".join(flags),
             primary.node_id if node.role is Role.REPLICA and primary is not None else "-",
@@ -193,7 +193,7 @@ class ClusterReplies:
             others["ip"] = _ip(node, local_address)
         if self._endpoint_type is not EndpointType.HOSTNAME and node.announced.hostname:
             others["hostname"] = node.announced.hostname
-        return [self._endpoint(node, local_address), shown_port(node), node.node_id, others]
+        return [self._endpoint(node, local_address), advertised_port(node), node.node_id, others]
 
     def _shard(
         self, members: tuple[NodeRecord, ...], local_address: str, offsets: Mapping[NodeId, int]
@@ -205,7 +205,7 @@ class ClusterReplies:
     def _shard_node(self, node: NodeRecord, local_address: str, offset: int) -> Plain:
         return {
             "id": node.node_id,
-            "port": shown_port(node),
+            "port": advertised_port(node),
             "ip": _ip(node, local_address),
             "endpoint": self._endpoint(node, local_address) or "",
             **({"hostname": node.announced.hostname} if node.announced.hostname else {}),
@@ -220,8 +220,8 @@ class ClusterReplies:
 
 
 def _open_slot(opened: OpenSlot) -> str:
-    return f"[{opened.slot}{'-<-' if opened.is_import else '->-'}{opened.other}]"
+    return f"[{opened.slot}{'-<-' if opened.is_import else '->-'}{opened.peer_id}]"
 
 
 def _ip(node: NodeRecord, local_address: str) -> str:
-    return shown_ip(node) or local_address
+    return advertised_ip(node) or local_address

@@ -8,8 +8,8 @@ connected to, on the primary's host.
 from collections.abc import Callable
 from typing import Protocol
 
-from pycluster.cluster.charter.voters import wanted_count
-from pycluster.cluster.topology import NOT_HEARD, shown_ip, shown_port
+from pycluster.cluster.charter.voters import desired_voter_count
+from pycluster.cluster.topology import NO_VIEW_YET, advertised_ip, advertised_port
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, Health, NodeRecord, Role
 from pycluster.node.answers import Answer, CommandError, Plain, Simple
 from pycluster.node.commands.cluster import Standing
@@ -128,21 +128,21 @@ class SentinelCommands:
             "config-epoch": str(0 if primary is None else primary.config_epoch),
             "num-slaves": replicas,
             "num-other-sentinels": str(others),
-            "quorum": str(wanted_count(1 + others) // 2 + 1),
+            "quorum": str(desired_voter_count(1 + others) // 2 + 1),
             "failover-timeout": self._node_timeout_ms,
             "parallel-syncs": replicas,
         }
 
     def _replica(self, node: NodeRecord, call: Call, offset: int) -> Plain:
         # Report only in-sync replicas as ready: a new replica is empty, so every read from it would miss.
-        me, is_linked = self._me, node.health is Health.ONLINE and node.counts
-        ip, port = _address(node, me, call), str(shown_port(node))
+        me, is_linked = self._me, node.health is Health.ONLINE and node.is_in_sync
+        ip, port = _address(node, me, call), str(advertised_port(node))
         return {
             "name": f"{ip}:{port}",
             "ip": ip,
             "port": port,
             "runid": node.run_id or "",
-            "flags": _flags(node, "slave", is_ready=node.counts),
+            "flags": _flags(node, "slave", is_ready=node.is_in_sync),
             **_UNSEEN,
             "down-after-milliseconds": self._node_timeout_ms,
             "info-refresh": "0",
@@ -166,7 +166,7 @@ class SentinelCommands:
         """This node's record. Raises `CommandError` while its shard is unknown."""
         standing = self._standing()
         if not standing.heard or standing.has_left:
-            raise CommandError(f"CLUSTERDOWN {NOT_HEARD}")
+            raise CommandError(f"CLUSTERDOWN {NO_VIEW_YET}")
         return standing.replies.me
 
     @property
@@ -182,7 +182,7 @@ def master_names(settings: Settings) -> list[str]:
 
 def known_address(node: NodeRecord) -> str:
     """Return an address of `node` that is valid for every client, or an empty string if none is known."""
-    return shown_ip(node) or ("" if node.bus_host in WILDCARD_HOSTS else node.bus_host)
+    return advertised_ip(node) or ("" if node.bus_host in WILDCARD_HOSTS else node.bus_host)
 
 
 def _address(node: NodeRecord, me: NodeRecord, call: Call) -> str:
@@ -190,7 +190,7 @@ def _address(node: NodeRecord, me: NodeRecord, call: Call) -> str:
     connected to.
     """
     # A Unix socket connection has no IP address, but its client is on this host.
-    here = call.local_address or shown_ip(me) or ("::1" if me.host == "::" else "127.0.0.1")
+    here = call.local_address or advertised_ip(me) or ("::1" if me.host == "::" else "127.0.0.1")
     if _host(node) == _host(me):
         return node.announced.ip or here
     return known_address(node) or here

@@ -42,7 +42,7 @@ def slots_to_change(view: ClusterView, wanted: Iterable[int], *, are_owned: bool
 
     Raises `CommandError` unless all are assigned (if `are_owned`) or all are unassigned.
     """
-    owned = {slot for owner in view.owners for slots in owner.slots for slot in slots}
+    owned = {slot for owner in view.slot_owners for slots in owner.slots for slot in slots}
     named: set[int] = set()
     for slot in wanted:
         if (slot in owned) is not are_owned:
@@ -99,7 +99,7 @@ def read_migrations(arguments: Sequence[bytes], view: ClusterView, me: NodeRecor
 
 def _take_ranges(rest: list[bytes], view: ClusterView) -> list[range]:
     """Consume the leading slot ranges from `rest`. All of their slots must belong to one primary."""
-    owners = {slot: owner for owner in view.owners for slots in owner.slots for slot in slots}
+    owners = {slot: owner for owner in view.slot_owners for slots in owner.slots for slot in slots}
     ranges: list[range] = []
     while rest and read_integer(rest[0]) is not None:
         if len(rest) == 1:

@@ -165,9 +165,9 @@ class SlotCommands:
     ) -> str:
         """Change the cluster map. Return an error message, or an empty string on success."""
         wish = ChangeSlots(
-            number=0, unassign=tuple(unassign), assign=tuple(assign), close=tuple(close), open=tuple(open)
+            request_id=0, unassign=tuple(unassign), assign=tuple(assign), close=tuple(close), open=tuple(open)
         )
-        return await self._ask(lambda number: attrs.evolve(wish, number=number))
+        return await self._ask(lambda number: attrs.evolve(wish, request_id=number))
 
     @property
     def _view(self) -> ClusterView:
@@ -190,7 +190,7 @@ def _ranges(call: Call, name: str) -> Iterator[int]:
 
 
 def _opened(node: NodeRecord, slot: int, other: NodeRecord, *, is_import: bool) -> OpenSlots:
-    opened = OpenSlot(slot=slot, other=other.node_id, is_import=is_import)
+    opened = OpenSlot(slot=slot, peer_id=other.node_id, is_import=is_import)
     return OpenSlots(shard_id=node.shard_id, slots=(opened,))
 
 

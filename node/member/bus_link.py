@@ -20,7 +20,7 @@ from pycluster.cluster.messages.local import (
     HelloRefused,
     MessageError,
     NodeHello,
-    NodeStatus,
+    NodeStats,
     NodeWelcome,
     TopologyUpdate,
     UnknownMessageError,
@@ -34,21 +34,21 @@ from pycluster.cluster.messages.requests import (
     ChangeSlots,
     ForgetNode,
     JoinShard,
-    RequestEnded,
+    RequestDone,
     TransferProgress,
     TransferSlots,
 )
 from pycluster.cluster.messages.runs import (
-    EndsInOrder,
+    CleanShutdown,
     ExportDirective,
     MoveRequest,
-    NodeData,
     NodeDirective,
-    RunData,
+    ReplicationState,
+    ReplicationStateUpdate,
     SwitchoverReply,
     SwitchoverRequest,
 )
-from pycluster.cluster.messages.settings import UserNews
+from pycluster.cluster.messages.settings import UsersUpdate
 from pycluster.cluster.view import NODE_COUNT_MAX, ClusterView, NodeId, ShardId
 from pycluster.node.commands.cluster_replies import LinkCounters
 from pycluster.runtime.frames import FrameError, FrameStream
@@ -73,7 +73,7 @@ class LinkedMember(Protocol):
         """The hello message for this process."""
 
     @property
-    def status(self) -> NodeStatus:
+    def status(self) -> NodeStats:
         """The node's current stats."""
 
     def apply(self, view: ClusterView) -> None:
@@ -100,7 +100,7 @@ class LinkedCopy(Protocol):
     def changed(self) -> trio.Event:
         """Set when there may be new state to report."""
 
-    def data(self) -> RunData | None:
+    def data(self) -> ReplicationState | None:
         """Return the replication state to report to the bus."""
 
     def handle_directive(self, directive: NodeDirective | ExportDirective) -> None:
@@ -145,7 +145,7 @@ class BusLink:
         pubsub: LinkedPubSub,
         copy: LinkedCopy,
         wait_ready: Callable[[TopologyUpdate], Awaitable[None]] | None = None,
-        handle_users: Callable[[UserNews], None] = lambda _news: None,
+        handle_users: Callable[[UsersUpdate], None] = lambda _news: None,
     ) -> None:
         self._handle_users = handle_users
         self._wait_ready = wait_ready or _at_once
@@ -174,7 +174,7 @@ class BusLink:
         Waits for the outcome, then returns an error message, or an empty string on success.
         """
         return await self._ask(
-            lambda number: SwitchoverRequest(number=number, to_me=to_me, is_forced=is_forced)
+            lambda number: SwitchoverRequest(request_id=number, promote_self=to_me, is_forced=is_forced)
         )
 
     async def move(self, shard_id: ShardId) -> str:
@@ -182,20 +182,24 @@ class BusLink:
 
         Waits for the outcome, then returns an error message, or an empty string on success.
         """
-        return await self._ask(lambda number: MoveRequest(number=number, shard_id=shard_id))
+        return await self._ask(lambda number: MoveRequest(request_id=number, shard_id=shard_id))
 
     async def begin_shard(self, shard_id: ShardId) -> str:
         """Make this replica the primary of a new shard without slots. The result is as for :meth:`move`."""
-        return await self._ask(lambda number: MoveRequest(number=number, shard_id=shard_id, begins=True))
+        return await self._ask(
+            lambda number: MoveRequest(request_id=number, shard_id=shard_id, creates_shard=True)
+        )
 
     async def give_shard_up(self, shard_id: ShardId) -> str:
         """Make this empty primary a replica in another shard. The result is as for :meth:`move`."""
         node_id = self._member.hello.node_id
-        return await self._ask(lambda number: JoinShard(number=number, node_id=node_id, shard_id=shard_id))
+        return await self._ask(
+            lambda number: JoinShard(request_id=number, node_id=node_id, shard_id=shard_id)
+        )
 
     async def forget(self, node_id: NodeId) -> str:
         """Remove a node from the cluster. The result is as for :meth:`move`."""
-        return await self._ask(lambda number: ForgetNode(number=number, node_id=node_id))
+        return await self._ask(lambda number: ForgetNode(request_id=number, node_id=node_id))
 
     async def change_slots(self, request_of: Callable[[int], ChangeSlots]) -> str:
         """Assign or open slots. ``request_of`` builds the request from its request number.
@@ -218,14 +222,14 @@ class BusLink:
         def request_of(number: int) -> TransferSlots:
             nonlocal sent_as
             sent_as = number
-            return TransferSlots(number=number, transfers=transfers)
+            return TransferSlots(request_id=number, transfers=transfers)
 
         try:
             return await self._ask(request_of, on_progress)
         except trio.Cancelled:
             if frames is not None and frames is self._frames:
                 with trio.move_on_after(CANCEL_S, shield=True), suppress(trio.BrokenResourceError):
-                    await self._send(frames, CancelTransfer(number=sent_as))
+                    await self._send(frames, CancelTransfer(request_id=sent_as))
             raise
 
     async def _ask(
@@ -246,7 +250,7 @@ class BusLink:
             del self._questions[number]
         return question.problem
 
-    async def leave(self, last_word: EndsInOrder) -> None:
+    async def leave(self, last_word: CleanShutdown) -> None:
         """Tell the bus that this incarnation is exiting, then disconnect so that it cannot be promoted."""
         self._has_left = True
         if self._frames is not None:
@@ -347,12 +351,12 @@ class BusLink:
                         # A delta that does not match the current view drops the connection. The next welcome
                         # carries a full view.
                         self._member.update(update)
-                    case TransferProgress(number=number) as progress:
+                    case TransferProgress(request_id=number) as progress:
                         if (question := self._questions.get(number)) is not None:
                             question.on_progress(progress)
                     case (
-                        SwitchoverReply(number=number, problem=problem)
-                        | RequestEnded(number=number, problem=problem)
+                        SwitchoverReply(request_id=number, problem=problem)
+                        | RequestDone(request_id=number, problem=problem)
                     ):
                         if (question := self._questions.get(number)) is not None:
                             question.problem = problem
@@ -382,7 +386,7 @@ class BusLink:
             while True:
                 changed = self._copy.changed
                 if (data := self._copy.data()) is not None:
-                    await self._send(frames, NodeData(data=data))
+                    await self._send(frames, ReplicationStateUpdate(data=data))
                 await changed.wait()
 
     async def _send_pubsub(self, frames: FrameStream) -> None:
@@ -405,6 +409,6 @@ class BusLink:
                 # A bus running a newer version may send unknown message types.
                 log.debug("ignored a message from the bus: %s", exc)
                 continue
-            if not isinstance(message, UserNews):
+            if not isinstance(message, UsersUpdate):
                 return message
             self._handle_users(message)

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Mapping
 from typing import Protocol
 
-from pycluster.cluster.messages.settings import UserNews
+from pycluster.cluster.messages.settings import UsersUpdate
 from pycluster.node._engine import EngineError
 from pycluster.node.acl_file import AclEngine, path_of
 from pycluster.runtime.redis_conf import split_args
@@ -44,7 +44,7 @@ class ClusterUsers:
         self._engine = engine
         self._versions = dict(versions)
 
-    def handle(self, news: UserNews) -> None:
+    def handle(self, news: UsersUpdate) -> None:
         """Apply the cluster map's users. Afterwards, no session has permissions that a missed change
         revoked.
         """
@@ -56,7 +56,7 @@ class ClusterUsers:
             # delivers the users.
             self._engine.close_replica_links()
         # If there is an ACL file, it alone defines the users.
-        if not rules or not news.is_late or path_of(self._engine):
+        if not rules or not news.missed_change or path_of(self._engine):
             return
         log.info("closing the connections of users whose changes this host missed: %s", ", ".join(rules))
         # Delete the users and their connections first, so that none keeps its old permissions if the new

@@ -8,18 +8,18 @@ from typing import Any, Protocol
 import attrs
 
 from pycluster.cluster.charter.charter import RunId
-from pycluster.cluster.messages.known_view import KnownView
-from pycluster.cluster.messages.local import NodeHello, NodeStatus, TopologyUpdate
+from pycluster.cluster.messages.known_view import CachedView
+from pycluster.cluster.messages.local import NodeHello, NodeStats, TopologyUpdate
 from pycluster.cluster.topology import (
+    EMPTY_TOPOLOGY,
     NOT_COVERED,
-    UNHEARD,
     EndpointType,
     Topology,
+    build_topology,
+    no_primary_reason,
     reachable_host,
-    topology_of,
-    vacant_reason,
 )
-from pycluster.cluster.view import Announced, ClusterView, NodeId, NodeRecord, Role, ShardId
+from pycluster.cluster.view import AnnouncedAddress, ClusterView, NodeId, NodeRecord, Role, ShardId
 from pycluster.files.lease_page import PAGE_NAME
 from pycluster.node.commands.cluster import Standing
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
@@ -142,7 +142,7 @@ class Member:
         engine: MemberEngine,
         replication: Replication,
         copy: Copy,
-        keep: Callable[[KnownView], None] = lambda _known: None,
+        keep: Callable[[CachedView], None] = lambda _known: None,
         plain_port: PrimaryOnlyPort | None = None,
         export: Exporting | None = None,
     ) -> None:
@@ -156,14 +156,14 @@ class Member:
         self._engine = engine
         self._endpoint_type = EndpointType.IP
         self._is_barred = False
-        self._announced = Announced()
+        self._announced = AnnouncedAddress()
         self._read_settings()
-        self._known = KnownView(_alone(spec))
+        self._known = CachedView(_alone(spec))
         self._rendered: ClusterReplies | None = None
         self._heard = self._has_left = False
         self._leads = False
-        self._placed = self._topology = UNHEARD
-        self._set_topology(UNHEARD)
+        self._placed = self._topology = EMPTY_TOPOLOGY
+        self._set_topology(EMPTY_TOPOLOGY)
 
     @property
     def hello(self) -> NodeHello:
@@ -176,14 +176,14 @@ class Member:
             host=spec.host,
             port=spec.port,
             announced=self._announced,
-            life_page=self._engine.life_page(),
+            heartbeat_page_fd=self._engine.life_page(),
         )
 
     @property
-    def status(self) -> NodeStatus:
+    def status(self) -> NodeStats:
         """The node's current stats."""
         info = self._engine.info("memory", "clients")
-        return NodeStatus(
+        return NodeStats(
             keys_count=self._engine.dbsize(),
             memory_used_bytes=int(info.get("used_memory", "0")),
             clients_count=int(info.get("connected_clients", "0")),
@@ -226,7 +226,7 @@ class Member:
             )
         self._is_barred = is_barred
         self._endpoint_type = EndpointType(settings["cluster-preferred-endpoint-type"])
-        self._announced = Announced(
+        self._announced = AnnouncedAddress(
             ip=settings["cluster-announce-ip"],
             port=int(settings["cluster-announce-port"]),
             hostname=settings["cluster-announce-hostname"],
@@ -264,7 +264,7 @@ class Member:
         if self._has_left:
             log.warning("this node is no longer a member of cluster %s", view.cluster_id)
             view = attrs.evolve(view, nodes=(*view.nodes, _without_slots(self._spec, view.current_epoch)))
-        self._known, self._rendered = KnownView(view), None
+        self._known, self._rendered = CachedView(view), None
         if not self._has_left:
             self._keep(self._known)
         self._placed = self._topology_of(view)
@@ -275,7 +275,7 @@ class Member:
         epoch = self._known.current_epoch
         is_routing_changed = self._known.update(update)
         self._rendered = None
-        if self._spec.node_id in update.gone:
+        if self._spec.node_id in update.removed:
             self.apply(self._known.view)
             return
         if is_routing_changed or self._needs_full_coverage:
@@ -309,7 +309,7 @@ class Member:
         return self._spec.settings.get(FULL_COVERAGE_SETTING) == "yes"
 
     def _topology_of(self, view: ClusterView) -> Topology:
-        topology = topology_of(
+        topology = build_topology(
             view,
             self._spec.node_id,
             require_full_coverage=self._needs_full_coverage,
@@ -327,13 +327,13 @@ class Member:
         # A shard belongs to an incarnation: a restarted process owns nothing until the cluster map names it.
         leads = me.role is Role.PRIMARY and primary_run_id == self._spec.run_id
         if me.role is Role.PRIMARY and not leads:
-            topology = attrs.evolve(topology, down_reason=topology.down_reason or vacant_reason(me))
+            topology = attrs.evolve(topology, down_reason=topology.down_reason or no_primary_reason(me))
         if not self._heard or topology.down_reason != self._topology.down_reason or leads != self._leads:
             log.info("%s", _standing(topology.down_reason, me.role))
         self._heard, self._leads = True, leads
         replicas = [node for node in members if node.role is Role.REPLICA] if me.role is Role.PRIMARY else []
         in_sync_set = [
-            replica.run_id for replica in replicas if replica.counts and replica.run_id is not None
+            replica.run_id for replica in replicas if replica.is_in_sync and replica.run_id is not None
         ]
         self._copy.handle_entry(me.entry_version, primary_run_id, in_sync_set)
         # Order matters: a demoted node rejects writes before it starts replicating, and a promoted node stops
@@ -358,7 +358,10 @@ class Member:
     def _destinations(self) -> dict[int, Destination]:
         """Return the targets of this shard's outgoing slot migrations, by import number."""
         found = self._known.imports_from(self._me.shard_id)
-        return {each.number: Destination(node=self._address(node), since=each.since) for each, node in found}
+        return {
+            each.import_id: Destination(node=self._address(node), since=each.pause_version)
+            for each, node in found
+        }
 
     def _follow(self, primary: NodeRecord | None) -> None:
         """Replicate from the primary's incarnation. Stand by if there is none, or if it is known to have

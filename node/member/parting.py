@@ -10,8 +10,8 @@ from typing import Any, Protocol
 
 import trio
 
-from pycluster.cluster.care.handover import Outcome
-from pycluster.cluster.messages.runs import EndsInOrder
+from pycluster.cluster.care.handover import SwitchoverOutcome
+from pycluster.cluster.messages.runs import CleanShutdown
 from pycluster.node.file_names import RESTART_NAME
 from pycluster.node.member.bus_link import BUS_AWAY
 from pycluster.runtime.full_stop import is_full_stop
@@ -33,7 +33,7 @@ LOOKS_MAX = 15
 """How many times to poll for a full stop before concluding that there is none."""
 
 
-_MAY_PASS = (Outcome.LOADING.value, Outcome.NO_REPLICA.value)
+_MAY_PASS = (SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value)
 
 
 class Link(Protocol):
@@ -42,7 +42,7 @@ class Link(Protocol):
     async def hand_over(self, *, to_me: bool) -> str:
         """Request a switchover."""
 
-    async def leave(self, last_word: EndsInOrder) -> None:
+    async def leave(self, last_word: CleanShutdown) -> None:
         """Send the exit notice and disconnect."""
 
 
@@ -115,8 +115,8 @@ class Parting:
             while True:
                 problem = await self._hand_over_now()
                 now_s = trio.current_time()
-                if problem == Outcome.LOADING.value or (
-                    problem == Outcome.NO_REPLICA.value and self._sends_data
+                if problem == SwitchoverOutcome.LOADING.value or (
+                    problem == SwitchoverOutcome.NO_REPLICA.value and self._sends_data
                 ):
                     got_on_s = now_s
                 is_worth_it = problem in _MAY_PASS and now_s < min(
@@ -171,4 +171,4 @@ class Parting:
 
         The node can no longer be promoted afterwards.
         """
-        await self._link.leave(EndsInOrder(offset=offset, is_kept=is_kept))
+        await self._link.leave(CleanShutdown(offset=offset, is_persisted=is_kept))

@@ -8,7 +8,7 @@ from functools import partial
 
 import trio
 
-from pycluster.cluster.messages.known_view import KnownView
+from pycluster.cluster.messages.known_view import CachedView
 from pycluster.files.view_file import kept_shard
 from pycluster.node._engine import EngineError
 from pycluster.node.baseline import present_settings
@@ -119,7 +119,7 @@ async def serve_member(
     owners_link = OwnersLink(replication)
     news = SwitchNews(spec.node_id, engine, partial(master_names, engine), known_address)
 
-    def keep(known: KnownView) -> None:
+    def keep(known: CachedView) -> None:
         keeper.keep(known)
         if spec.plain_port:
             news.follow(known)

@@ -13,17 +13,17 @@ from pycluster.cluster.messages.local import MessageError
 from pycluster.cluster.messages.pubsub import (
     FromBus,
     NodeSubscriptions,
-    PeerBegins,
-    PeerComplete,
-    PeerGone,
+    PeerDisconnected,
+    PeerListingBegin,
+    PeerListingComplete,
     PeerSubscriptions,
+    SubscriptionBarrier,
+    SubscriptionBarrierAck,
+    SubscriptionKind,
     SubscriptionsBegin,
-    SubscriptionsCheck,
     SubscriptionsComplete,
-    SubscriptionsHeard,
-    Topic,
 )
-from pycluster.cluster.pubsub.interest import portions
+from pycluster.cluster.pubsub.interest import chunk_names
 from pycluster.cluster.view import NodeId
 
 PORTIONS_PER_CHECK = 16
@@ -104,7 +104,7 @@ class PubSubLink:
         self._engine = engine
         self._links = links
         self._question: int | None = None
-        """The number of the bus's latest `SubscriptionsCheck`, if it is still unacknowledged."""
+        """The number of the bus's latest `SubscriptionBarrier`, if it is still unacknowledged."""
         self._something = trio.Event()
 
     def fetch(self) -> None:
@@ -132,7 +132,7 @@ class PubSubLink:
         """
         question, self._question = self._question, None
         if question is not None:
-            await send(SubscriptionsHeard(number=question))
+            await send(SubscriptionBarrierAck(number=question))
         check = 0
         for _ in range(PORTIONS_PER_CHECK):
             portion = self._engine.take_subscriptions()
@@ -142,16 +142,16 @@ class PubSubLink:
             if begins:
                 await send(SubscriptionsBegin(link=self._links.name))
             for topic, added, removed in changes:
-                for names in portions(removed):
-                    await send(NodeSubscriptions(topic=Topic(topic), removed=names))
-                for names in portions(added):
-                    await send(NodeSubscriptions(topic=Topic(topic), added=names))
+                for names in chunk_names(removed):
+                    await send(NodeSubscriptions(topic=SubscriptionKind(topic), removed=names))
+                for names in chunk_names(added):
+                    await send(NodeSubscriptions(topic=SubscriptionKind(topic), added=names))
             if completes:
                 await send(SubscriptionsComplete())
             if completes or any(added for _, added, _ in changes):
                 check = number
         if check:
-            await send(SubscriptionsCheck(number=check))
+            await send(SubscriptionBarrier(number=check))
         return question is not None or check > 0 or portion is not None
 
     def handle(self, message: FromBus) -> None:
@@ -165,16 +165,16 @@ class PubSubLink:
                 self._engine.change_interest(node_id, link, topic.value, added, removed)
                 if added:
                     self._links.want(node_id)
-            case PeerBegins(node_id=node_id, link=name):
+            case PeerListingBegin(node_id=node_id, link=name):
                 self._engine.renew_interest(node_id)
                 self._links.hear(node_id, name)
-            case PeerComplete(node_id=node_id):
+            case PeerListingComplete(node_id=node_id):
                 self._engine.complete_interest(node_id)
-            case PeerGone(node_id=node_id):
+            case PeerDisconnected(node_id=node_id):
                 self._links.forget(node_id)
-            case SubscriptionsCheck(number=number):
+            case SubscriptionBarrier(number=number):
                 # The engine has already applied everything that preceded the check.
                 self._question = number
                 self._something.set()
-            case SubscriptionsHeard(number=number):
+            case SubscriptionBarrierAck(number=number):
                 self._engine.subscriptions_heard(number)

@@ -5,7 +5,7 @@ from typing import Protocol
 
 import trio
 
-from pycluster.cluster.messages.known_view import KnownView
+from pycluster.cluster.messages.known_view import CachedView
 from pycluster.cluster.view import NodeId, NodeRecord, Role
 
 CHANNEL = b"+switch-master"
@@ -47,7 +47,7 @@ class SwitchNews:
         """The primary that this node replaced, until the event is published."""
         self._wake = trio.Event()
 
-    def follow(self, known: KnownView) -> None:
+    def follow(self, known: CachedView) -> None:
         """Check whether the primary has changed in this view."""
         shard = known.shard(known.node(self._node_id).shard_id)
         primary = next((node for node in shard if node.role is Role.PRIMARY), None)

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import trio
 
-from pycluster.cluster.messages.known_view import KnownView
+from pycluster.cluster.messages.known_view import CachedView
 from pycluster.cluster.view import ClusterView
 from pycluster.files.view_file import save_view
 
@@ -28,10 +28,10 @@ class ViewKeeper:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._kept_epoch = -1
-        self._newest: KnownView | None = None
+        self._newest: CachedView | None = None
         self._wake = trio.Event()
 
-    def keep(self, known: KnownView) -> None:
+    def keep(self, known: CachedView) -> None:
         """Schedule a write of the latest view, unless only node health has changed."""
         if known.current_epoch != self._kept_epoch:
             self._newest = known

@@ -61,12 +61,12 @@ class Stored(NamedTuple):
         from pycluster.cluster.copies import ReplicationPosition
 
         mine, others = (
-            ReplicationPosition(version=version, history=history, offset=offset)
+            ReplicationPosition(version=version, replication_id=history, offset=offset)
             for version, history, offset, _ in (self.position, other.position)
         )
         # Without shard versions, offsets under different replication ids are not comparable.
-        is_comparable = mine.history == others.history or bool(mine.version and others.version)
-        return is_comparable and mine.has_more_than(others)
+        is_comparable = mine.replication_id == others.replication_id or bool(mine.version and others.version)
+        return is_comparable and mine.is_ahead_of(others)
 
 
 def find(

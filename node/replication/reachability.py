@@ -61,5 +61,5 @@ async def _probe_all(number: int, peers: Addresses) -> ProbeReport:
             for node_id, (host, port) in peers.items():
                 tasks.start_soon(probe, node_id, host, port)
     return ProbeReport(
-        number=number, reachable=tuple(sorted(reachable)), unreachable=tuple(sorted(peers.keys() - reachable))
+        round=number, reachable=tuple(sorted(reachable)), unreachable=tuple(sorted(peers.keys() - reachable))
     )

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 import trio
 
 from pycluster.cluster.charter.charter import RunId
-from pycluster.cluster.messages.runs import ExportDirective, ExportReport, NodeDirective, RunData
+from pycluster.cluster.messages.runs import ExportDirective, ExportReport, NodeDirective, ReplicationState
 from pycluster.cluster.view import ShardId
 from pycluster.node.process.turns import Turns
 from pycluster.node.replication.data_origin import Origin
@@ -143,7 +143,7 @@ class ShardCopy:
         """Whether the shard has a primary and no failover or switchover is in progress."""
         return self._primary_run_id is not None and not (self._sealed or self._paused)
 
-    def data(self) -> RunData | None:
+    def data(self) -> ReplicationState | None:
         """Return the replication state to report to the bus, or None while files are loading."""
         if not self._is_loaded:
             return None
@@ -151,30 +151,30 @@ class ShardCopy:
         is_syncing, probe = state.get("link") == "loading", self.reachability.report
         if self._origin.is_foreign:
             # The data is from another shard, so report no replication position.
-            return RunData(
-                seal=self._sealed,
-                pause=self._paused,
+            return ReplicationState(
+                fence_version=self._sealed,
+                pause_version=self._paused,
                 entry_version=self._entry_version,
                 is_syncing=is_syncing,
                 probe=probe,
             )
         data_version, history, offset, _ = state["place"]
-        return RunData(
-            follows=self._primary_run_id if state.get("link") == "up" else None,
-            history=history,
+        return ReplicationState(
+            upstream_run_id=self._primary_run_id if state.get("link") == "up" else None,
+            replication_id=history,
             offset=offset,
             data_version=data_version,
             keys_count=self._engine.dbsize(),
             written_unix_ms=self._written_ms,
-            seal=self._sealed,
-            pause=self._paused,
-            copies=self._copies,
-            moves_slots=self._export is not None,
+            fence_version=self._sealed,
+            pause_version=self._paused,
+            caught_up_set=self._copies,
+            supports_migration=self._export is not None,
             export=None if self._export is None else self._export.report(),
             entry_version=self._entry_version,
-            refuses=reason_to_refuse(self._engine),
+            write_error=reason_to_refuse(self._engine),
             no_failover=self._engine.config_get(NO_FAILOVER)[NO_FAILOVER] == "yes",
-            counting=tuple(state["counting"]) if state["role"] == "primary" else (),
+            up_to_date_replicas=tuple(state["counting"]) if state["role"] == "primary" else (),
             is_syncing=is_syncing,
             probe=probe,
         )
@@ -269,22 +269,29 @@ class ShardCopy:
             directive, self._directive = self._directive, None
             if directive is None:
                 continue
-            if directive.copies and directive.copies != self._copies:
-                await self._widen(directive.copies)
-            if directive.pause and directive.pause != self._paused and directive.pause >= self._entry_version:
+            if directive.proposed_in_sync_set and directive.proposed_in_sync_set != self._copies:
+                await self._widen(directive.proposed_in_sync_set)
+            if (
+                directive.pause_version
+                and directive.pause_version != self._paused
+                and directive.pause_version >= self._entry_version
+            ):
                 await self._part()
                 # The cluster map may have changed in the meantime.
-                if directive.pause >= self._entry_version:
-                    self._paused = directive.pause
+                if directive.pause_version >= self._entry_version:
+                    self._paused = directive.pause_version
                     self._engine.pause_writes("handover")
-            if directive.seal and directive.seal != self._sealed:
-                await self._run_stream(directive.reach)
-                if directive.reach and int(self._engine.replication()["offset"]) < directive.reach:
+            if directive.fence_version and directive.fence_version != self._sealed:
+                await self._run_stream(directive.until_offset)
+                if (
+                    directive.until_offset
+                    and int(self._engine.replication()["offset"]) < directive.until_offset
+                ):
                     # The link broke. The next link delivers the rest, and the directive is resent.
                     continue
                 # The cluster map may have changed in the meantime.
-                if directive.seal >= self._entry_version:
-                    self._sealed = directive.seal
+                if directive.fence_version >= self._entry_version:
+                    self._sealed = directive.fence_version
                     self._link.stand_by()
             self.handle_change()
 

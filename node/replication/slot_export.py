@@ -91,14 +91,14 @@ class SlotExport:
         state = self._engine.export_state() if self._is_begun else None
         if state is None:
             # The export ends as soon as the cluster map change is applied on this node.
-            return ExportReport(number=self._number, problem=self._problem or "the export has ended")
+            return ExportReport(import_id=self._number, problem=self._problem or "the export has ended")
         return ExportReport(
-            number=self._number,
+            import_id=self._number,
             keys_total=state["keys_total"],
             keys_sent=state["keys_sent"],
             bytes_behind=state["bytes_behind"],
-            pause=self._paused,
-            is_level=state["is_level"] and self._paused > 0,
+            pause_version=self._paused,
+            is_caught_up=state["is_level"] and self._paused > 0,
             problem=state["problem"] or "",
         )
 
@@ -133,13 +133,13 @@ class SlotExport:
         """Export the requested slots until cancelled."""
         while True:
             directive = self._directive
-            if directive is None or directive.number not in self._destinations:
+            if directive is None or directive.import_id not in self._destinations:
                 await self._changed.wait()
                 continue
-            self._number, self._sent = directive.number, directive
+            self._number, self._sent = directive.import_id, directive
             async with trio.open_nursery() as tasks:
-                tasks.start_soon(self._send, directive, self._destinations[directive.number].node)
-                while directive.number in self._destinations:
+                tasks.start_soon(self._send, directive, self._destinations[directive.import_id].node)
+                while directive.import_id in self._destinations:
                     await self._changed.wait()
                 tasks.cancel_scope.cancel()
             # Deliberately skipped on shutdown: paused writes would execute here although the slots may have
@@ -169,9 +169,13 @@ class SlotExport:
                 self._engine.resume_slots()
                 self._paused = 0
             directive = self._directive
-            if directive is not None and directive.number == self._number and directive.pause == known.since:
+            if (
+                directive is not None
+                and directive.import_id == self._number
+                and directive.pause_version == known.since
+            ):
                 self._engine.pause_slots()
-                self._paused = directive.pause
+                self._paused = directive.pause_version
         self._changed.set()
         self._changed = trio.Event()
 
@@ -205,7 +209,7 @@ class SlotExport:
         while True:
             try:
                 return await open_import_link(
-                    self._engine, node, self._engine.secret, directive.number, silence_max_s=PATIENCE_S
+                    self._engine, node, self._engine.secret, directive.import_id, silence_max_s=PATIENCE_S
                 )
             except NotYetError:
                 if trio.current_time() >= end:

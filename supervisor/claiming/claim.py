@@ -234,7 +234,7 @@ def _join(directory: ClusterDirectory, up_options: UpOptions, guest: Guest) -> C
         raise _already_up(directory)
     with _released_unless_done(lock):
         cluster_map, config = guest.join(config)
-        config = config.with_cluster_wide(cluster_map.common)
+        config = config.with_cluster_wide(cluster_map.settings)
         move_in(directory, config, cluster_map, guest.identity.host_id)
         say(notes)
         return Claim(directory=directory, config=config, lock=lock, origin="joined")

@@ -115,7 +115,7 @@ def _change(path: Path, given: dict[str, str], taken_back: Sequence[str], *, ass
 
     if "maxmemory" in (*given, *names):
         cluster_map = load_cluster_map(directory)
-        try_all(directory, cluster_map, change_of(cluster_map.common))
+        try_all(directory, cluster_map, change_of(cluster_map.settings))
         after = config.with_cluster_wide_change(given, names)
         impact = predict_impact(
             directory, config, after, all_hosts=cluster_map if "maxmemory" in given else None

@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 import trio
 
-from pycluster.cluster.messages.requests import ChangeSlots, RequestEnded
+from pycluster.cluster.messages.requests import ChangeSlots, RequestDone
 from pycluster.runtime.escaping import escape_line
 from pycluster.supervisor.advice import command_words
 from pycluster.supervisor.commands.options import directory_option
@@ -132,9 +132,9 @@ def mend(directory: ClusterDirectory, config: ClusterConfig, findings: Sequence[
 def _close(directory: ClusterDirectory, finding: Finding) -> bool:
     """Request that the bus close a finding's open slots. On failure, print the reason and return False."""
     assert finding.closes is not None, "the finding has no slots to close"
-    request = ChangeSlots(number=1, close=(finding.closes,))
+    request = ChangeSlots(request_id=1, close=(finding.closes,))
     try:
-        answer = trio.run(partial(ask, directory.bus_socket, request, RequestEnded, timeout_s=CHANGE_S))
+        answer = trio.run(partial(ask, directory.bus_socket, request, RequestDone, timeout_s=CHANGE_S))
         problem = answer.problem
     except NoStatusError as exc:
         problem = f"the bus is not responding: {exc}"

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import click
 
-from pycluster.cluster.care.spreading_primaries import Led, spread_leaders
-from pycluster.cluster.charter.rebalancing import ALIKE, NoTakerError, Transfer, rebalance
+from pycluster.cluster.care.spreading_primaries import ShardPlacement, balance_primaries
+from pycluster.cluster.charter.rebalancing import UNIFORM_COSTS, NoRecipientError, Transfer, rebalance
 from pycluster.runtime.output import outlive_the_terminal
 from pycluster.supervisor.advice import command_words
 from pycluster.supervisor.commands.options import directory_option
@@ -101,9 +101,9 @@ def plan_takeovers(shards: Sequence[Shard], barred: Container[str] = ()) -> list
     primary.
     """
     led = [
-        Led(
+        ShardPlacement(
             shard_id=shard.shard_id,
-            leader=shard.nodes[0].node_id,
+            primary=shard.nodes[0].node_id,
             hosts={
                 node.node_id: node.host
                 for node in shard.nodes
@@ -112,7 +112,7 @@ def plan_takeovers(shards: Sequence[Shard], barred: Container[str] = ()) -> list
         )
         for shard in shards
     ]
-    chosen = spread_leaders(led)
+    chosen = balance_primaries(led)
     return [
         (node, shard.nodes[0])
         for shard in shards
@@ -123,14 +123,14 @@ def plan_takeovers(shards: Sequence[Shard], barred: Container[str] = ()) -> list
 
 def _plan(change: SlotChange, by: str, weights: Sequence[str]) -> tuple[Transfer, ...]:
     chosen = dict(_weight(each, change) for each in weights)
-    costs = ALIKE
+    costs = UNIFORM_COSTS
     if by == "keys":
         costs = costs_of_keys(change.keys)
     elif by == "load":
         costs = costs_of_load(change.shards, change.keys)
     try:
         return rebalance(change.weighted_shards(chosen), costs, tolerance=TOLERANCES[by])
-    except NoTakerError as exc:
+    except NoRecipientError as exc:
         raise InputError(f"{exc}: at least one --weight must be greater than 0") from exc
 
 

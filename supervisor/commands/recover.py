@@ -50,19 +50,19 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
       pycluster recover --lost 10.0.0.3
       pycluster recover --lost 10.0.0.2 --lost 10.0.0.3
     """
-    from pycluster.cluster.votes.memory import Memory
+    from pycluster.cluster.votes.memory import PersistentState
     from pycluster.cluster.votes.recovery import lost_shards
     from pycluster.files.first_state import STATE_NAME
     from pycluster.files.state_file import load
 
     directory, _config = open_cluster(path)
     _state_file, memory = load(directory.path / STATE_NAME)
-    if not isinstance(memory, Memory) or len(memory.known.hosts) == 1:
+    if not isinstance(memory, PersistentState) or len(memory.committed_map.hosts) == 1:
         raise InputError("this cluster has no other hosts")
-    cluster_map = memory.known
+    cluster_map = memory.committed_map
     lost = list(dict.fromkeys(_host_named(name, cluster_map, memory.host_id) for name in names))
     remaining = {host.host_id for host in cluster_map.hosts} - {host.host_id for host in lost}
-    are_needed = not cluster_map.has_majority(remaining)
+    are_needed = not cluster_map.has_quorum(remaining)
     is_decided = has_lease(directory.path, renewed=are_needed)
     if not is_decided and not are_needed:
         raise InputError(
@@ -77,7 +77,9 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
         _release(directory, lost)
         return
     for shard in lost_shards(cluster_map, {host.host_id for host in lost}):
-        click.echo(f"{shard.title}: the data will be lost, because no remaining host has a replica", err=True)
+        click.echo(
+            f"{shard.display_name}: the data will be lost, because no remaining host has a replica", err=True
+        )
     if not yes:
         click.confirm("Are these hosts off, and will they stay off?", abort=True, err=True)
     _request(directory, path, [host.host_id for host in lost])
@@ -110,14 +112,14 @@ def _release(directory: ClusterDirectory, lost: Sequence["HostRecord"]) -> None:
     import trio
 
     from pycluster.bus.runner.shared_lease import host_display_name
-    from pycluster.cluster.messages.members import MembersChanged, ReleaseHost
+    from pycluster.cluster.messages.members import MembershipReply, RemoveHostRequest
     from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 
     for host in lost:
-        request = ReleaseHost(host_id=host.host_id)
+        request = RemoveHostRequest(host_id=host.host_id)
         try:
             answer = trio.run(
-                partial(ask, directory.bus_socket, request, MembersChanged, timeout_s=RELEASE_S)
+                partial(ask, directory.bus_socket, request, MembershipReply, timeout_s=RELEASE_S)
             )
         except NoStatusError as exc:
             raise SupervisorError(f"the bus is not responding: {exc}") from exc

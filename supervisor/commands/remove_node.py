@@ -5,7 +5,7 @@ from pathlib import Path
 
 import click
 
-from pycluster.cluster.charter.rebalancing import vacate
+from pycluster.cluster.charter.rebalancing import plan_drain
 from pycluster.runtime.output import outlive_the_terminal
 from pycluster.supervisor.advice import command_words
 from pycluster.supervisor.commands.options import directory_option
@@ -53,7 +53,7 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
             if problem := disk_problem(directory.path):
                 raise SupervisorError(f"{problem}; no slots were moved")
             leaving = shard_of(plan.node_id, change.shards).shard_id
-            transfers = vacate(change.weighted_shards(), [leaving])
+            transfers = plan_drain(change.weighted_shards(), [leaving])
             moved_count = change.carry_out(transfers, again=again)
         request = {"t": "RemoveNode", "node": plan.node_id, "is_forced": force}
         try:

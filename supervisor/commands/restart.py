@@ -97,7 +97,7 @@ def _roll(directory: ClusterDirectory, config: ClusterConfig, *, all_hosts: bool
     if all_hosts:
         memory = load_memory(directory)
         restart_hosts(
-            others_in_order(memory.known, memory.host_id),
+            others_in_order(memory.committed_map, memory.host_id),
             partial(tell_by_bus, directory),
             lambda: wait_until_whole(lambda: look_around(directory, config), note),
             click.echo,

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import attrs
 import click
 
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, bits_of, ranges_of
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, from_bitset, to_bitset
 from pycluster.runtime.client_sockets import are_own_sockets, socket_folder
 from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.processes import ProcessIdentity
@@ -106,8 +106,8 @@ def status(*, path: Path, as_json: bool) -> None:
 def notes_on_slots(report: ClusterReport, path: Path) -> list[str]:
     """Warn about unassigned slots, unless no slot is assigned at all."""
     everywhere = (*report.nodes, *report.elsewhere)
-    owned = bits_of(SlotRange(start, end) for node in everywhere for start, end in node.slots)
-    free = ranges_of(((1 << SLOT_COUNT) - 1) & ~owned)
+    owned = to_bitset(SlotRange(start, end) for node in everywhere for start, end in node.slots)
+    free = from_bitset(((1 << SLOT_COUNT) - 1) & ~owned)
     if not owned or not free:
         return []
     return [f"{slot_text(free)}: not assigned to any shard; run `{command_words('doctor', path)}` for a fix"]

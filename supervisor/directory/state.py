@@ -15,7 +15,7 @@ from pycluster.supervisor.errors import InputError, StartError, SupervisorError,
 if TYPE_CHECKING:
     from pycluster.cluster.charter.charter import ClusterMap
     from pycluster.cluster.plan import PlannedNode
-    from pycluster.cluster.votes.memory import Memory
+    from pycluster.cluster.votes.memory import PersistentState
 
 
 def write_first_state(directory: ClusterDirectory, config: ClusterConfig, *, has_slots: bool = True) -> None:
@@ -113,12 +113,12 @@ def problem_of_state(directory: ClusterDirectory, config: ClusterConfig) -> str:
     except StateFileError as exc:
         return f"is corrupt ({exc})"
     memory = memory_of(saved, clock.new_node_id)
-    cluster_map = memory.known
+    cluster_map = memory.committed_map
     if cluster_map.cluster_id != config.cluster_id:
         return f"belongs to another cluster ({cluster_map.cluster_id:.8})"
-    if cluster_map.version < kept and cluster_map.has_majority({memory.host_id}):
+    if cluster_map.version < kept and cluster_map.has_quorum({memory.host_id}):
         return f"is out of date (it has version {cluster_map.version}, but a node has stored version {kept})"
-    if cluster_map.version < followed and cluster_map.has_majority({memory.host_id}):
+    if cluster_map.version < followed and cluster_map.has_quorum({memory.host_id}):
         return f"is out of date (it has version {cluster_map.version}, but the settings are from version {followed})"
     return ""
 
@@ -141,7 +141,7 @@ def add_members(directory: ClusterDirectory, config: ClusterConfig) -> None:
 
 def has_other_hosts(directory: ClusterDirectory) -> bool:
     """True if the state file lists other hosts. False if it cannot be read."""
-    from pycluster.cluster.votes.memory import Memory
+    from pycluster.cluster.votes.memory import PersistentState
     from pycluster.files.first_state import STATE_NAME
     from pycluster.files.state_file import load
     from pycluster.files.state_format import StateFileError
@@ -150,7 +150,7 @@ def has_other_hosts(directory: ClusterDirectory) -> bool:
         _state_file, memory = load(directory.path / STATE_NAME)
     except (OSError, StateFileError):
         return False
-    return isinstance(memory, Memory) and len(memory.known.hosts) > 1
+    return isinstance(memory, PersistentState) and len(memory.committed_map.hosts) > 1
 
 
 def replicas_of_all(directory: ClusterDirectory, config: ClusterConfig) -> int:
@@ -176,7 +176,7 @@ def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
     Raises:
         StartError: the state file cannot be read or written.
     """
-    from pycluster.cluster.votes.memory import Memory
+    from pycluster.cluster.votes.memory import PersistentState
     from pycluster.cluster.votes.recovery import without_hosts
     from pycluster.files.first_state import STATE_NAME
     from pycluster.files.state_file import load
@@ -185,7 +185,7 @@ def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
     path = directory.path / STATE_NAME
     try:
         state_file, memory = load(path)
-        assert isinstance(memory, Memory), (
+        assert isinstance(memory, PersistentState), (
             "only the first release, which was single-host, wrote another state format"
         )
         state_file.save(without_hosts(memory, lost))
@@ -220,7 +220,7 @@ def forgotten_nodes(directory: ClusterDirectory, config: ClusterConfig) -> tuple
         SupervisorError: the state file cannot be read.
     """
     memory = load_memory(directory)
-    cluster_map, known = memory.known, {plan.node_id for plan in config.nodes}
+    cluster_map, known = memory.committed_map, {plan.node_id for plan in config.nodes}
     return tuple(
         NodePlan(
             node_id=member.node_id,
@@ -236,10 +236,10 @@ def forgotten_nodes(directory: ClusterDirectory, config: ClusterConfig) -> tuple
 
 def load_cluster_map(directory: ClusterDirectory) -> "ClusterMap":
     """Return this host's latest known cluster map. Raises `SupervisorError`."""
-    return load_memory(directory).known
+    return load_memory(directory).committed_map
 
 
-def load_memory(directory: ClusterDirectory) -> "Memory":
+def load_memory(directory: ClusterDirectory) -> "PersistentState":
     """Read the persistent state of this host's bus. Raises `SupervisorError`."""
     from pycluster.files.first_state import STATE_NAME
     from pycluster.files.state_file import load

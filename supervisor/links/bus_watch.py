@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 import trio
 
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest, MessageError, decode, encode
-from pycluster.cluster.messages.settings import SettingsQuestion
+from pycluster.cluster.messages.settings import SettingsRequest
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.processes import ProcessIdentity
@@ -126,7 +126,7 @@ async def ask(socket: Path, question: object, kind: type[A], *, timeout_s: float
     If the bus is down and a supervisor is running, this waits for the restarted bus. Settings queries are
     read-only, so they are retried if the bus exits before replying.
     """
-    asks_max = ASKS_MAX if isinstance(question, SettingsQuestion) else 1
+    asks_max = ASKS_MAX if isinstance(question, SettingsRequest) else 1
     try:
         with trio.fail_after(timeout_s):
             frame = await _ask_once(socket, question)

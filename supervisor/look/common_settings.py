@@ -53,7 +53,7 @@ def look_at_settings(
     }
     common = {
         each.name: _shown(each.name, each.value)
-        for each in cluster_map.common.entries
+        for each in cluster_map.settings.entries
         if not each.name.startswith(COMMON_USER)
     }
     found = sorted({name for answer in answers.values() for name in answer})
@@ -71,7 +71,7 @@ def look_at_users(config: ClusterConfig, cluster_map: ClusterMap) -> tuple[list[
     }
     common = {
         join_args([name]): f"{join_args([name])} {each.value}" if each.value else ""
-        for each in cluster_map.common.entries
+        for each in cluster_map.settings.entries
         for name in users_among([each.name])
     }
     found = sorted({name for answer in answers.values() for name in answer})

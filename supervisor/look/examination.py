@@ -8,7 +8,7 @@ import attrs
 import trio
 
 from pycluster.bus.spec import spec_fields_from_settings
-from pycluster.cluster.care.charter_view import view_of
+from pycluster.cluster.care.charter_view import build_view
 from pycluster.cluster.messages.local import BusStatus
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeRecord
@@ -177,7 +177,7 @@ def _in_settings(directory: ClusterDirectory, config: ClusterConfig, words: Word
     settings.
     """
     cluster_map = load_cluster_map(directory)
-    names = [each.name for each in cluster_map.common.entries if not each.name.startswith(COMMON_USER)]
+    names = [each.name for each in cluster_map.settings.entries if not each.name.startswith(COMMON_USER)]
     if not names:
         return []
     seen, _silent = look_at_settings(config, cluster_map, names)
@@ -236,10 +236,10 @@ def read_files(directory: ClusterDirectory, config: ClusterConfig) -> Files:
 def _with_state(files: Files) -> Files:
     _state_file, saved = load(files.state_path)
     memory = memory_of(saved, clock.new_node_id)
-    cluster_map = memory.known
+    cluster_map = memory.committed_map
     return attrs.evolve(
         files,
-        agreed=view_of(cluster_map, {}, version=cluster_map.version, host_id=memory.host_id),
+        agreed=build_view(cluster_map, {}, version=cluster_map.version, host_id=memory.host_id),
         local_ids=frozenset(
             member.node_id for member in cluster_map.members if member.host_id == memory.host_id
         ),

@@ -6,7 +6,7 @@ from datetime import datetime
 import attrs
 
 from pycluster.cluster.charter.charter import ClusterMap, HostId
-from pycluster.cluster.slots import bits_of, ranges_of
+from pycluster.cluster.slots import from_bitset, to_bitset
 from pycluster.files.history import Passage
 from pycluster.files.restarts import KILLED, RESUMED, SPARED, Hang, Restart
 
@@ -94,10 +94,10 @@ def changes_between(before: ClusterMap, after: ClusterMap, *, unix_ms: int) -> I
     yield from (happened("move", text) for text in _moves(before, after))
     for host_id, host in after.hosts_by_id.items():
         old = before.hosts_by_id.get(host_id)
-        if old is not None and old.is_out is not host.is_out:
+        if old is not None and old.is_fenced is not host.is_fenced:
             name = _host_name(after, host_id)
-            text = f"host {name} is down" if host.is_out else f"host {name} is back"
-            yield happened("host", text, "unreachable" if host.is_out else "")
+            text = f"host {name} is down" if host.is_fenced else f"host {name} is back"
+            yield happened("host", text, "unreachable" if host.is_fenced else "")
     if set(before.voters) != set(after.voters):
         names = ", ".join(_host_name(after, host_id) for host_id in after.voters)
         gone = [_host_name(before, host_id) for host_id in before.voters if host_id not in after.voters]
@@ -115,7 +115,7 @@ def new_primaries(before: ClusterMap, after: ClusterMap, *, unix_ms: int) -> Ite
                 Happening(
                     unix_ms=unix_ms,
                     kind="primary",
-                    text=f"{name} became primary of {shard.title}",
+                    text=f"{name} became primary of {shard.display_name}",
                     reason=f"replacing {was}",
                 ),
             )
@@ -127,7 +127,7 @@ def _moves(before: ClusterMap, after: ClusterMap) -> Iterator[str]:
         for source in before.shards:
             if source.shard_id == shard.shard_id or not (shard.slots and source.slots):
                 continue
-            if moved := ranges_of(bits_of(source.slots) & bits_of(shard.slots)):
+            if moved := from_bitset(to_bitset(source.slots) & to_bitset(shard.slots)):
                 was, now = before.names[source.primary_id], after.names[shard.primary_id]
                 yield f"slots {' '.join(map(str, moved))} moved from {was} to {now}"
 

@@ -15,7 +15,7 @@ from pycluster.supervisor.report.report import NodeReport
 
 if TYPE_CHECKING:
     from pycluster.cluster.charter.charter import HostRecord
-    from pycluster.cluster.messages.questions import HistoryAnswer
+    from pycluster.cluster.messages.questions import HistoryReply
 
 HISTORY_BYTES_MAX = 1024 * 1024
 """How much of the history file is read: enough for several failovers on each of a thousand nodes."""
@@ -62,11 +62,11 @@ def past_of_all(directory: ClusterDirectory, *, bytes_max: int, asks_voters: boo
 
 async def ask_others(
     directory: ClusterDirectory, bytes_max: int, asks_voters: bool, with_restarts: bool = False
-) -> "list[tuple[HostRecord, HistoryAnswer]]":
+) -> "list[tuple[HostRecord, HistoryReply]]":
     """Query the other hosts for their history. Return the replies in cluster map order."""
     import trio
 
-    from pycluster.cluster.messages.questions import HistoryAnswer, HistoryQuestion
+    from pycluster.cluster.messages.questions import HistoryReply, HistoryRequest
     from pycluster.supervisor.directory.state import own_host_id
     from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 
@@ -74,17 +74,17 @@ async def ask_others(
     cluster_map = load_cluster_map(directory)
     asked = cluster_map.voters if asks_voters else cluster_map.hosts_by_id
     hosts = [host for host in cluster_map.hosts if host.host_id in asked and host.host_id != own_id]
-    answers: dict[str, HistoryAnswer] = {}
+    answers: dict[str, HistoryReply] = {}
 
     async def ask_one(host: "HostRecord") -> None:
-        if host.is_out:
-            answers[host.host_id] = HistoryAnswer(problem="the host is unreachable")
+        if host.is_fenced:
+            answers[host.host_id] = HistoryReply(problem="the host is unreachable")
             return
-        question = HistoryQuestion(host_id=host.host_id, bytes_max=bytes_max, with_restarts=with_restarts)
+        question = HistoryRequest(host_id=host.host_id, bytes_max=bytes_max, with_restarts=with_restarts)
         try:
-            answer = await ask(directory.bus_socket, question, HistoryAnswer, timeout_s=ANSWER_S)
+            answer = await ask(directory.bus_socket, question, HistoryReply, timeout_s=ANSWER_S)
         except NoStatusError:
-            answer = HistoryAnswer(problem="the local bus is not responding")
+            answer = HistoryReply(problem="the local bus is not responding")
         answers[host.host_id] = answer
 
     async with trio.open_nursery() as tasks:

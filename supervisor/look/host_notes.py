@@ -53,7 +53,7 @@ def notes_on_stop(directory: ClusterDirectory, config: ClusterConfig) -> list[st
             return [f"data is saved at this shutdown, but not periodically: {advice_to_save(directory.path)}"]
         return [_what_is_forgotten(directory)] if config.nodes and not config.has_files else []
     memory = load_memory(directory)
-    if not is_needed(memory.known, memory.host_id):
+    if not is_needed(memory.committed_map, memory.host_id):
         return []
     return ["the other hosts have no quorum without this one, and refuse writes until it is back"]
 
@@ -79,17 +79,17 @@ def hosts_away(directory: ClusterDirectory) -> tuple[str, ...]:
     from pycluster.bus.runner.shared_lease import host_display_name
 
     try:
-        cluster_map = load_memory(directory).known
+        cluster_map = load_memory(directory).committed_map
     except SupervisorError:
         return ()
-    return tuple(host_display_name(host) for host in cluster_map.hosts if host.is_out)
+    return tuple(host_display_name(host) for host in cluster_map.hosts if host.is_fenced)
 
 
 def is_needed(cluster_map: "ClusterMap", host_id: str) -> bool:
     """Return whether the other hosts would lose their quorum if this host stopped."""
-    there = {host.host_id for host in cluster_map.hosts if not host.is_out}
+    there = {host.host_id for host in cluster_map.hosts if not host.is_fenced}
     others = there - {host_id}
-    return bool(others) and cluster_map.has_majority(there) and not cluster_map.has_majority(others)
+    return bool(others) and cluster_map.has_quorum(there) and not cluster_map.has_quorum(others)
 
 
 def notes_on_hosts(directory: ClusterDirectory, config: ClusterConfig, *, is_up: bool) -> list[str]:
@@ -98,7 +98,7 @@ def notes_on_hosts(directory: ClusterDirectory, config: ClusterConfig, *, is_up:
     If the bus `is_up`, also report connection problems, the reason for any refusal of writes, and shards
     whose writes are acknowledged only on the primary's host.
     """
-    from pycluster.cluster.votes.memory import Memory
+    from pycluster.cluster.votes.memory import PersistentState
     from pycluster.files.first_state import STATE_NAME
     from pycluster.files.state_file import load
     from pycluster.files.state_format import StateFileError
@@ -107,13 +107,13 @@ def notes_on_hosts(directory: ClusterDirectory, config: ClusterConfig, *, is_up:
         _state_file, memory = load(directory.path / STATE_NAME)
     except (OSError, StateFileError):
         return []
-    if not isinstance(memory, Memory) or len(memory.known.hosts) == 1:
+    if not isinstance(memory, PersistentState) or len(memory.committed_map.hosts) == 1:
         return []
     problem = others_needed(directory) if is_up else ""
     answer = ask_versions(directory) if is_up else None
-    lines = host_lines(memory.known, memory.host_id, {} if answer is None else answer.problems)
+    lines = host_lines(memory.committed_map, memory.host_id, {} if answer is None else answer.problems)
     if is_up and spec_fields_from_settings(config.settings)["ack_replicas"]:
-        lines += confirmed_at_home(memory.known)
+        lines += confirmed_at_home(memory.committed_map)
     return [*lines, *([problem] if problem else [])]
 
 
@@ -129,7 +129,7 @@ def confirmed_at_home(cluster_map: "ClusterMap") -> list[str]:
         hosts = {member.host_id for member in members if member.node_id in counting}
         if hosts == {home} and any(member.host_id != home for member in members):
             lines.append(
-                f"{shard.title}: acknowledged writes exist only on the primary's host, because no "
+                f"{shard.display_name}: acknowledged writes exist only on the primary's host, because no "
                 "replica on another host is in sync"
             )
     return lines
@@ -145,7 +145,7 @@ def host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping[str, s
         facts = ["this host"] if host.host_id == host_id else []
         facts.append(f"{count} node{'s' if count > 1 else ''}" if count else "no nodes")
         facts += ["voter"] if host.host_id in cluster_map.voters else []
-        facts += ["unreachable"] if host.is_out else []
+        facts += ["unreachable"] if host.is_fenced else []
         facts += [problems[host.host_id]] if host.host_id in problems else []
         lines.append(f"host {host_display_name(host)}: {', '.join(facts)}")
     voters = len(cluster_map.voters)

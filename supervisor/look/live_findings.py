@@ -9,7 +9,7 @@ import attrs
 
 from pycluster.cluster.charter.slot_changes import CloseSlots
 from pycluster.cluster.messages.local import ReplicationStall, ShardWait
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, bits_of, compress, ranges_of
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress, from_bitset, to_bitset
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeRecord, OpenSlot, Role
 from pycluster.supervisor.advice import program, shown_host
 from pycluster.supervisor.look.findings import Finding
@@ -133,8 +133,8 @@ def address_of(node: NodeRecord) -> str:
 def in_shards(cluster: Cluster, words: Words) -> Iterator[Finding]:
     """Find unassigned slots, and shards without a replica or without one on another host."""
     view = cluster.view
-    owned = bits_of(slots for node in view.nodes for slots in node.slots)
-    if free := ranges_of(((1 << SLOT_COUNT) - 1) & ~owned) if view.sharded.nodes else ():
+    owned = to_bitset(slots for node in view.nodes for slots in node.slots)
+    if free := from_bitset(((1 << SLOT_COUNT) - 1) & ~owned) if view.sharded.nodes else ():
         yield Finding(
             kind="no-owner", where=slot_text(free), problem="not assigned to any shard", remedy=cluster.fix
         )
@@ -267,7 +267,7 @@ def in_open_slots(cluster: Cluster, answers: Answers, words: Words) -> Iterator[
         groups: dict[tuple[NodeId, bool, bool], list[int]] = {}
         for opened in node.open_slots:
             is_safe = _can_close(view, node, opened, answers)
-            groups.setdefault((opened.other, opened.is_import, is_safe), []).append(opened.slot)
+            groups.setdefault((opened.peer_id, opened.is_import, is_safe), []).append(opened.slot)
         for (other, is_import, is_safe), slots in groups.items():
             yield _open(cluster, node, other, compress(slots), words, is_import=is_import, is_safe=is_safe)
 
@@ -288,7 +288,7 @@ def _in_node(
         differing = [
             cluster.name(each)
             for each in view.nodes
-            if not each.plain_port and bits_of(answer.slots.get(each.node_id, ())) != bits_of(each.slots)
+            if not each.plain_port and to_bitset(answer.slots.get(each.node_id, ())) != to_bitset(each.slots)
         ]
         if differing:
             problem = (
@@ -315,7 +315,7 @@ def _can_close(view: ClusterView, node: NodeRecord, opened: OpenSlot, answers: A
 
     Only the importing side accepts keys for the slot, and it deletes them when the slot is closed.
     """
-    other = view.get(opened.other)
+    other = view.get(opened.peer_id)
     leader = None if other is None else view.primary_of(other)
     counterparts: Iterable[OpenSlot] = () if leader is None else leader.open_slots
     if any(each.slot == opened.slot and each.is_import is not opened.is_import for each in counterparts):

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import trio
 
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord
-from pycluster.cluster.messages.questions import HistoryAnswer
+from pycluster.cluster.messages.questions import HistoryReply
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.history import HISTORY_NAME, last_lines, passages_of
 from pycluster.files.restarts import RESTARTS_NAME, hangs_of, restarts_of
@@ -60,7 +60,7 @@ class News:
         now_ms = clock.monotonic_ms()
         if self._cluster_map is not None and len(self._cluster_map.hosts) > 1 and now_ms >= self._next_ask_ms:
             self._next_ask_ms = now_ms + OTHERS_INTERVAL_MS
-            answers: list[tuple[HostRecord, HistoryAnswer]] = []
+            answers: list[tuple[HostRecord, HistoryReply]] = []
             # A query to a host that has just died blocks until the failure is detected. Do not freeze the
             # display for that long.
             with trio.move_on_after(OTHERS_TIMEOUT_S):

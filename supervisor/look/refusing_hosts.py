@@ -5,7 +5,7 @@ from contextlib import suppress
 import trio
 
 from pycluster.cluster.charter.charter import ClusterMap, HostId
-from pycluster.cluster.messages.settings import AwaitSettings, SettingsAnswer
+from pycluster.cluster.messages.settings import AwaitSettings, SettingsReply
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.links.bus_watch import NoStatusError, ask
 
@@ -20,9 +20,9 @@ async def refusing_hosts(directory: ClusterDirectory, cluster_map: ClusterMap) -
     refusing: set[HostId] = set()
 
     async def ask_one(host_id: HostId) -> None:
-        question = AwaitSettings(host_id=host_id, since=max(cluster_map.common.version - 1, 0))
+        question = AwaitSettings(host_id=host_id, base_version=max(cluster_map.settings.version - 1, 0))
         with suppress(NoStatusError):
-            answer = await ask(directory.bus_socket, question, SettingsAnswer, timeout_s=ANSWER_S)
+            answer = await ask(directory.bus_socket, question, SettingsReply, timeout_s=ANSWER_S)
             if answer.is_failure:
                 refusing.add(host_id)
 

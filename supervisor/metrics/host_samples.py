@@ -19,7 +19,7 @@ def add_hosts(page: Page, directory: ClusterDirectory) -> None:
     meaning = "Whether this host holds a lease from a majority of the voters"
     page.add("pycluster_has_quorum", "gauge", meaning, int(has_quorum))
     meaning = "0 if a majority of the voters has declared the host unreachable"
-    for host in load_memory(directory).known.hosts:
+    for host in load_memory(directory).committed_map.hosts:
         address = f"{host.bus_host}:{host.bus_port}" if host.bus_port else ""
         labels = labels_of(host_id=host.host_id, address=address)
-        page.add("pycluster_host_up", "gauge", meaning, int(not host.is_out), labels)
+        page.add("pycluster_host_up", "gauge", meaning, int(not host.is_fenced), labels)

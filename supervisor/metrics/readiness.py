@@ -75,4 +75,4 @@ def lacks(nodes: Mapping[NodeId, NodeRecord], here: Collection[NodeId]) -> Itera
 
 def _has_all(node: NodeRecord) -> bool:
     is_primary = node.role is Role.PRIMARY and node.run_id is not None
-    return node.health is Health.ONLINE and (is_primary or node.counts)
+    return node.health is Health.ONLINE and (is_primary or node.is_in_sync)

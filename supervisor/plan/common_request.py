@@ -10,14 +10,14 @@ from pycluster.bus.runner.runner import COULD_NOT_DECIDE
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
 from pycluster.cluster.charter.common_settings import ClusterSettings
-from pycluster.cluster.charter.setting_changes import OVERTAKEN, ChangeSettings
-from pycluster.cluster.messages.requests import RequestEnded
+from pycluster.cluster.charter.setting_changes import SETTINGS_CONFLICT, ChangeSettings
+from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.settings import (
     AwaitSettings,
-    ChangeCommon,
-    SettingsAnswer,
-    SettingsQuestion,
-    TrySettings,
+    ChangeSettingsRequest,
+    SettingsReply,
+    SettingsRequest,
+    ValidateSettings,
 )
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import load_cluster_map
@@ -58,7 +58,7 @@ def change_all(
     """
     for left in reversed(range(ATTEMPTS_MAX)):
         cluster_map = load_cluster_map(directory)
-        change = change_of(cluster_map.common)
+        change = change_of(cluster_map.settings)
         _check_utf8(change)
         try:
             return trio.run(_change, directory, cluster_map, change)
@@ -85,18 +85,20 @@ def _check_utf8(change: ChangeSettings) -> None:
 
 
 async def _try(directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings) -> None:
-    hosts = [host for host in cluster_map.hosts if not host.is_out]
-    tried = await _ask_all(directory, hosts, lambda host: TrySettings(host_id=host.host_id, change=change))
+    hosts = [host for host in cluster_map.hosts if not host.is_fenced]
+    tried = await _ask_all(
+        directory, hosts, lambda host: ValidateSettings(host_id=host.host_id, change=change)
+    )
     if (error := error_of_trial(cluster_map, tried)) is not None:
         raise error
 
 
 async def _change(directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings) -> list[str]:
     await _try(directory, cluster_map, change)
-    hosts = [host for host in cluster_map.hosts if not host.is_out]
-    request = ChangeCommon(number=0, change=change)
+    hosts = [host for host in cluster_map.hosts if not host.is_fenced]
+    request = ChangeSettingsRequest(request_id=0, change=change)
     try:
-        answer = await ask(directory.bus_socket, request, RequestEnded, timeout_s=ANSWER_S)
+        answer = await ask(directory.bus_socket, request, RequestDone, timeout_s=ANSWER_S)
     except NoStatusError as exc:
         raise SupervisorError(f"this host's bus is not responding: {exc}") from exc
     if answer.problem.startswith(COULD_NOT_DECIDE):
@@ -105,12 +107,12 @@ async def _change(directory: ClusterDirectory, cluster_map: ClusterMap, change: 
             f"{answer.problem}. The change may still be committed later; check the current value before "
             "retrying"
         )
-    if answer.problem == OVERTAKEN:
+    if answer.problem == SETTINGS_CONFLICT:
         raise _OvertakenError(answer.problem)
     if answer.problem:
         raise SupervisorError(answer.problem)
     followed = await _ask_all(
-        directory, hosts, lambda host: AwaitSettings(host_id=host.host_id, since=change.since)
+        directory, hosts, lambda host: AwaitSettings(host_id=host.host_id, base_version=change.since)
     )
     if any(each.is_failure for each in followed.values()):
         lines = "; ".join(_lines(cluster_map, followed))
@@ -118,23 +120,25 @@ async def _change(directory: ClusterDirectory, cluster_map: ClusterMap, change: 
     away = [
         f"host {host_display_name(host)} is unreachable and will apply the change when it returns"
         for host in cluster_map.hosts
-        if host.is_out
+        if host.is_fenced
     ]
     return [*_lines(cluster_map, followed), *away]
 
 
-def error_of_trial(cluster_map: ClusterMap, tried: Mapping[HostId, SettingsAnswer]) -> SupervisorError | None:
+def error_of_trial(cluster_map: ClusterMap, tried: Mapping[HostId, SettingsReply]) -> SupervisorError | None:
     """Return the error that the hosts' validation replies imply, or None if the change can proceed."""
-    if refusals := {host: each for host, each in tried.items() if each.problem and not each.is_silent}:
+    if refusals := {host: each for host, each in tried.items() if each.problem and not each.is_unreachable}:
         is_failure = all(each.is_failure for each in refusals.values())
         text = "; ".join(_lines(cluster_map, refusals))
         text = text if text.endswith("...") else text.removesuffix(".")
         return (SupervisorError if is_failure else InputError)(f"{text}{NOTHING_CHANGED}")
-    silent = [host for host in cluster_map.hosts if host.host_id in tried and tried[host.host_id].is_silent]
+    silent = [
+        host for host in cluster_map.hosts if host.host_id in tried and tried[host.host_id].is_unreachable
+    ]
     if not silent:
         return None
     names = listed([f"host {host_display_name(host)}" for host in silent])
-    missing = {host.host_id for host in cluster_map.hosts if host.is_out or host in silent}
+    missing = {host.host_id for host in cluster_map.hosts if host.is_fenced or host in silent}
     if 2 * len(missing.intersection(cluster_map.voters)) >= len(cluster_map.voters):
         return SilentHostsError(f"no quorum of voting hosts: no response from {names}{NOTHING_CHANGED}")
     return SilentHostsError(
@@ -146,18 +150,18 @@ def error_of_trial(cluster_map: ClusterMap, tried: Mapping[HostId, SettingsAnswe
 async def _ask_all(
     directory: ClusterDirectory,
     hosts: Collection[HostRecord],
-    question_of: Callable[[HostRecord], SettingsQuestion],
-) -> dict[HostId, SettingsAnswer]:
+    question_of: Callable[[HostRecord], SettingsRequest],
+) -> dict[HostId, SettingsReply]:
     """Query the hosts concurrently."""
-    answers: dict[HostId, SettingsAnswer] = {}
+    answers: dict[HostId, SettingsReply] = {}
 
     async def ask_one(host: HostRecord) -> None:
-        question = partial(ask, directory.bus_socket, question_of(host), SettingsAnswer, timeout_s=ANSWER_S)
+        question = partial(ask, directory.bus_socket, question_of(host), SettingsReply, timeout_s=ANSWER_S)
         try:
             answers[host.host_id] = await question()
         except NoStatusError as exc:
             problem = f"this host's bus is not responding ({exc}) or runs an older version"
-            answers[host.host_id] = SettingsAnswer(problem=problem, is_failure=True)
+            answers[host.host_id] = SettingsReply(problem=problem, is_failure=True)
 
     async with trio.open_nursery() as tasks:
         for host in hosts:
@@ -165,7 +169,7 @@ async def _ask_all(
     return answers
 
 
-def _lines(cluster_map: ClusterMap, answers: Mapping[HostId, SettingsAnswer]) -> list[str]:
+def _lines(cluster_map: ClusterMap, answers: Mapping[HostId, SettingsReply]) -> list[str]:
     """Return one line per distinct problem, naming the affected hosts."""
     found = [
         (host_display_name(host), answers[host.host_id].problem)

@@ -20,7 +20,7 @@ from pycluster.supervisor.settings import tls_settings
 if TYPE_CHECKING:
     from pycluster.bus.peers.handshake import PeerIdentity
     from pycluster.cluster.charter.charter import ClusterMap
-    from pycluster.cluster.messages.hosts import ClusterAnswer, Confidences, NodeSlots
+    from pycluster.cluster.messages.hosts import ClusterInfoReply, ClusterSecrets, NodeSlots
 
 ANSWER_S = 10
 TAKEOVER_MS, LOOK_S = 15_000, 0.5
@@ -90,7 +90,7 @@ class Guest:
 
     invitation: Invitation
     identity: "PeerIdentity"
-    cluster: "ClusterAnswer"
+    cluster: "ClusterInfoReply"
 
     @classmethod
     def arrive(cls, invitation: Invitation, *, bind_host: str, announce_host: str, bus_port: int) -> Self:
@@ -101,11 +101,11 @@ class Guest:
                 one.
         """
         from pycluster.bus.peers.handshake import PeerIdentity
-        from pycluster.cluster.messages.hosts import ClusterAnswer, ClusterQuestion
+        from pycluster.cluster.messages.hosts import ClusterInfoReply, ClusterInfoRequest
         from pycluster.cluster.view import WILDCARD_HOSTS
 
         stranger = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
-        ask = partial(_ask, me=stranger, request=ClusterQuestion(), kind=ClusterAnswer)
+        ask = partial(_ask, me=stranger, request=ClusterInfoRequest(), kind=ClusterInfoReply)
         try:
             cluster, told, local_host = ask(invitation)
         except TlsNeededError as refusal:
@@ -151,7 +151,7 @@ class Guest:
 
     def with_certificate(self, config: ClusterConfig) -> ClusterConfig:
         """Return `config` with a generated certificate enabled if the other hosts generate theirs."""
-        if not self.cluster.makes_certificates or config.settings.get("tls-cert-file"):
+        if not self.cluster.generates_certificates or config.settings.get("tls-cert-file"):
             return config
         return config.with_own_certificate(self.cluster.tls_names)
 
@@ -193,7 +193,7 @@ class Guest:
             InputError: the cluster rejected this host. Nothing was changed.
         """
         from pycluster.bus.runner.runner import COULD_NOT_DECIDE
-        from pycluster.cluster.messages.hosts import JoinAnswer, JoinRequest
+        from pycluster.cluster.messages.hosts import JoinReply, JoinRequest
         from pycluster.supervisor.directory.state import planned
 
         request = JoinRequest(nodes=tuple(planned(config, config.nodes)), slots=tuple(slots))
@@ -201,8 +201,8 @@ class Guest:
         while True:
             there = self._coordinator()
             try:
-                found = attrs.evolve(request, found_at=there.host)
-                answer, told, _ = _ask(there, self.identity, found, JoinAnswer)
+                found = attrs.evolve(request, contacted_address=there.host)
+                answer, told, _ = _ask(there, self.identity, found, JoinReply)
             except UnreachableError:
                 if there == self.invitation or clock.monotonic_ms() > end_ms:
                     raise
@@ -223,9 +223,9 @@ class Guest:
 
     def _learn_coordinator(self) -> bool:
         """Look up the current coordinator. Return True if it has changed."""
-        from pycluster.cluster.messages.hosts import ClusterAnswer, ClusterQuestion
+        from pycluster.cluster.messages.hosts import ClusterInfoReply, ClusterInfoRequest
 
-        newer, _, _ = _ask(self.invitation, self.identity, ClusterQuestion(), ClusterAnswer)
+        newer, _, _ = _ask(self.invitation, self.identity, ClusterInfoRequest(), ClusterInfoReply)
         before, self.cluster = self.cluster, attrs.evolve(self.cluster, coordinator=newer.coordinator)
         return newer.coordinator != before.coordinator
 
@@ -247,25 +247,25 @@ def move_in(
     Raises:
         SupervisorError: the directory cannot be written.
     """
-    from pycluster.cluster.votes.memory import first_memory
+    from pycluster.cluster.votes.memory import initial_state
     from pycluster.files.first_state import STATE_NAME
     from pycluster.files.state_file import StateFile
 
     try:
-        StateFile(directory.path / STATE_NAME).save(first_memory(cluster_map, host_id))
+        StateFile(directory.path / STATE_NAME).save(initial_state(cluster_map, host_id))
     except OSError as exc:
         raise file_error(f"cannot write to {directory.path}", exc) from exc
     directory.write(config)
 
 
-def ask_secrets(there: Invitation) -> "Confidences | None":
+def ask_secrets(there: Invitation) -> "ClusterSecrets | None":
     """Fetch another host's secrets. Return None if it does not respond or does not support rotating them."""
     from pycluster.bus.peers.handshake import PeerIdentity
-    from pycluster.cluster.messages.hosts import ClusterAnswer, ClusterQuestion
+    from pycluster.cluster.messages.hosts import ClusterInfoReply, ClusterInfoRequest
 
     me = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
     try:
-        _answer, told, _local_host = _ask(there, me, ClusterQuestion(), ClusterAnswer)
+        _answer, told, _local_host = _ask(there, me, ClusterInfoRequest(), ClusterInfoReply)
     except InputError:
         return None
     return told
@@ -273,7 +273,7 @@ def ask_secrets(there: Invitation) -> "Confidences | None":
 
 def _ask(
     there: Invitation, me: "PeerIdentity", request: object, kind: type[T]
-) -> tuple[T, "Confidences | None", str]:
+) -> tuple[T, "ClusterSecrets | None", str]:
     """Send a request to a bus. Return the reply, the secrets in it, and the connection's local address.
 
     Raises:
@@ -284,13 +284,13 @@ def _ask(
     from pycluster.bus.peers.handshake import PeerError
     from pycluster.bus.peers.stream import call, call_as_guest, reason_of
     from pycluster.bus.peers.tls import ONLY_TLS, HostTls
-    from pycluster.cluster.messages.hosts import Confidences
+    from pycluster.cluster.messages.hosts import ClusterSecrets
     from pycluster.cluster.messages.local import MessageError, decode, encode
     from pycluster.runtime.frames import FrameError
 
     is_connected = False
 
-    async def ask() -> tuple[T, Confidences | None, str]:
+    async def ask() -> tuple[T, ClusterSecrets | None, str]:
         nonlocal is_connected
         connect = call_as_guest if there.is_guest else call
         with trio.fail_after(ANSWER_S):
@@ -303,7 +303,7 @@ def _ask(
         if not isinstance(answer, kind):
             raise PeerError("the peer closed the connection")
         hidden = getattr(answer, "hidden", b"")
-        told = Confidences.from_text(stream.decrypt(hidden)) if hidden else None
+        told = ClusterSecrets.from_json(stream.decrypt(hidden)) if hidden else None
         return answer, told, stream.local_host
 
     try:

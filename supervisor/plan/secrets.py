@@ -91,7 +91,7 @@ def give_secret(directory: ClusterDirectory, config: ClusterConfig, secret: str)
 
 def _others(directory: ClusterDirectory, config: ClusterConfig) -> Iterable[Invitation]:
     memory = load_memory(directory)
-    for host in memory.known.hosts:
+    for host in memory.committed_map.hosts:
         if host.host_id != memory.host_id:
             yield Invitation(
                 host=host.bus_host, port=host.bus_port, secret=config.bus_secret, settings=config.settings

@@ -19,7 +19,7 @@ from pycluster.supervisor.plan.policies import (
 from pycluster.supervisor.plan.up_options import UpOptions
 
 if TYPE_CHECKING:
-    from pycluster.cluster.messages.hosts import ClusterAnswer
+    from pycluster.cluster.messages.hosts import ClusterInfoReply
 
 
 def primaries_elsewhere(
@@ -53,11 +53,13 @@ def keeping_jobs(
     return attrs.evolve(up_options, port_settings=with_kept(up_options.port_settings, kept)), kept
 
 
-def keeping_jobs_of_hosts(config: ClusterConfig, cluster: "ClusterAnswer") -> tuple[ClusterConfig, list[str]]:
+def keeping_jobs_of_hosts(
+    config: ClusterConfig, cluster: "ClusterInfoReply"
+) -> tuple[ClusterConfig, list[str]]:
     """Add `noeviction` overrides to a joining host where the cluster's `--cache` implies them. Return the
     config and messages.
     """
-    common = cluster.cluster_map.common
+    common = cluster.cluster_map.settings
     there = attrs.evolve(config, settings=cluster.settings, cache=cluster.cache).with_cluster_wide(common)
     kept = ports_to_keep(there, config.with_cluster_wide(common))
     config = config.with_port_settings(with_kept({}, kept))

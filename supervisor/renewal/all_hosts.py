@@ -9,7 +9,7 @@ import trio
 from pycluster.bus.requests.question_handler import EARLIER_VERSION
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
-from pycluster.cluster.messages.questions import HostRestart, RestartHost, RestartQuestion
+from pycluster.cluster.messages.questions import RestartHost, RestartStatus, RestartStatusRequest
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.links.bus_watch import NoStatusError, ask
@@ -22,7 +22,7 @@ SILENCE_S_MAX = 60.0
 
 Say = Callable[[str], None]
 Wait = Callable[[], object]
-Tell = Callable[[RestartHost | RestartQuestion], HostRestart]
+Tell = Callable[[RestartHost | RestartStatusRequest], RestartStatus]
 
 
 def others_in_order(cluster_map: ClusterMap, own_id: HostId) -> list[HostRecord]:
@@ -63,24 +63,24 @@ def _restart_host(host: HostRecord, tell: Tell, say: Say) -> None:
         raise SupervisorError(state.problem)
     said, heard_s = 0, time.monotonic()
     while True:
-        if state.is_over or not state.problem:
+        if state.is_done or not state.problem:
             heard_s = time.monotonic()
         for line in state.lines[said:]:
             say(line)
         said = max(said, len(state.lines))
-        if state.is_over:
+        if state.is_done:
             break
         if time.monotonic() - heard_s > SILENCE_S_MAX:
             raise SupervisorError(f"no response for {SILENCE_S_MAX:.0f} s: {state.problem}")
         time.sleep(LOOK_S)
-        state = tell(RestartQuestion(host_id=host.host_id))
+        state = tell(RestartStatusRequest(host_id=host.host_id))
     if state.problem:
         raise SupervisorError(state.problem)
 
 
-def tell_by_bus(directory: ClusterDirectory, message: RestartHost | RestartQuestion) -> HostRestart:
+def tell_by_bus(directory: ClusterDirectory, message: RestartHost | RestartStatusRequest) -> RestartStatus:
     """Send a message through this host's bus to the host that the message names."""
     try:
-        return trio.run(partial(ask, directory.bus_socket, message, HostRestart, timeout_s=ANSWER_S))
+        return trio.run(partial(ask, directory.bus_socket, message, RestartStatus, timeout_s=ANSWER_S))
     except NoStatusError:
-        return HostRestart(problem="this host's bus is not responding")
+        return RestartStatus(problem="this host's bus is not responding")

@@ -5,9 +5,9 @@ from functools import partial
 
 import trio
 
-from pycluster.cluster.messages.questions import GiveWay
-from pycluster.cluster.messages.requests import RequestEnded
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.messages.questions import ExecRequest
+from pycluster.cluster.messages.requests import RequestDone
+from pycluster.cluster.votes.memory import PersistentState
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.state_format import StateFileError
@@ -74,9 +74,9 @@ def replace_witness(directory: ClusterDirectory) -> None:
         SupervisorError: the witness cannot be replaced, or the new one fails to start.
     """
     process, before = adoption.living_bus(directory), load_memory(directory).incarnation
-    request = GiveWay(**Successor.like_this(directory.path, "witness").to_plain())
+    request = ExecRequest(**Successor.like_this(directory.path, "witness").to_plain())
     try:
-        trio.run(partial(ask, directory.bus_socket, request, RequestEnded, timeout_s=GIVE_WAY_S))
+        trio.run(partial(ask, directory.bus_socket, request, RequestDone, timeout_s=GIVE_WAY_S))
     except NoStatusError as exc:
         raise SupervisorError(
             "cannot replace the witness, because it is hung or runs an older version; stop it and "
@@ -107,7 +107,7 @@ def look_around(directory: ClusterDirectory, config: ClusterConfig) -> Look:
         raise SupervisorError(f"{directory.path / STATE_NAME}: {exc}") from exc
     return Look(
         report=report,
-        cluster_map=memory.known if isinstance(memory, Memory) else None,
+        cluster_map=memory.committed_map if isinstance(memory, PersistentState) else None,
         incarnations={node_id: node.run_id for node_id, node in alive.items()},
         is_led=versions is None or versions.is_led,
     )

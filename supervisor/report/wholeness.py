@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 import attrs
 
 from pycluster.bus.runner.shared_lease import host_display_name
-from pycluster.cluster.care.sync_set import stands_back
+from pycluster.cluster.care.sync_set import is_colocated_standby
 from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
 from pycluster.supervisor.report.report import SERVING, ClusterReport, NodeReport
 
@@ -36,7 +36,7 @@ def missing(look: Look) -> list[str]:
     """
     names = [node.name for node in look.report.nodes if not _is_whole(node)]
     if look.cluster_map is not None:
-        names += (f"host {host_display_name(host)}" for host in look.cluster_map.hosts if host.is_out)
+        names += (f"host {host_display_name(host)}" for host in look.cluster_map.hosts if host.is_fenced)
         names += _uncounted(look, look.cluster_map)
     if not look.is_led:
         names.append("a coordinator")
@@ -61,7 +61,7 @@ def _missing_of_shard(look: Look, node_id: str, *, is_own: bool) -> dict[str, bo
     missing = {}
     for member in cluster_map.members_by_shard[shard.shard_id]:
         node = here.get(member.node_id)
-        if (member.node_id == node_id) is not is_own or cluster_map.hosts_by_id[member.host_id].is_out:
+        if (member.node_id == node_id) is not is_own or cluster_map.hosts_by_id[member.host_id].is_fenced:
             continue
         if (node is not None and not _is_whole(node)) or not _counts(look, cluster_map, member):
             name = node.name if node else f"{member.host}:{member.port}"
@@ -87,7 +87,7 @@ def _uncounted(look: Look, cluster_map: ClusterMap) -> Iterator[str]:
     """
     here = {node.node_id: node.name for node in look.report.nodes}
     for member in cluster_map.members:
-        if cluster_map.hosts_by_id[member.host_id].is_out:
+        if cluster_map.hosts_by_id[member.host_id].is_fenced:
             continue
         if not _counts(look, cluster_map, member):
             yield here.get(member.node_id, f"{member.host}:{member.port}")
@@ -97,7 +97,7 @@ def _counts(look: Look, cluster_map: ClusterMap, member: MemberRecord) -> bool:
     run_id = _in_sync_incarnation(cluster_map, member)
     if run_id is None:
         # For a node that need not be in the in-sync set, its own host checks the replication link.
-        return stands_back(cluster_map, member)
+        return is_colocated_standby(cluster_map, member)
     return look.incarnations.get(member.node_id, run_id) == run_id
 
 

@@ -13,7 +13,7 @@ from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.requests import (
     CancelTransfer,
-    RequestEnded,
+    RequestDone,
     TransferProgress,
     TransferSlots,
     TransferState,
@@ -113,7 +113,7 @@ class _Mover:
             else:
                 # The bus may have just closed the connection.
                 with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-                    await self._frames.send(encode(CancelTransfer(number=NUMBER)))
+                    await self._frames.send(encode(CancelTransfer(request_id=NUMBER)))
 
     async def _ask(self, socket: Path) -> None:
         """Send the request, retrying after a lost connection until the bus reports the outcome."""
@@ -128,7 +128,7 @@ class _Mover:
         """Send the request over a new connection and process the replies."""
         try:
             async with FrameStream(await trio.open_unix_socket(socket)) as frames:
-                await frames.send(encode(TransferSlots(number=NUMBER, transfers=self._transfers)))
+                await frames.send(encode(TransferSlots(request_id=NUMBER, transfers=self._transfers)))
                 self._lost, self._frames = "", frames
                 await self._listen(frames)
         except (OSError, trio.BrokenResourceError) as exc:
@@ -144,7 +144,7 @@ class _Mover:
                     case TransferProgress(states=states):
                         self._states = states
                         self._show()
-                    case RequestEnded(problem=problem):
+                    case RequestDone(problem=problem):
                         self._problem = problem
                         return
             self._lost = "the bus closed the connection"

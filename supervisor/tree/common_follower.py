@@ -14,7 +14,7 @@ from pycluster.cluster.messages.local import (
     decode,
     encode,
 )
-from pycluster.cluster.messages.settings import FollowSettings, SettingsNews
+from pycluster.cluster.messages.settings import SettingsUpdate, WatchSettings
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
 from pycluster.runtime.user_lines import COMMON_USER, users_among
@@ -85,14 +85,14 @@ class CommonFollower:
         # An older bus closes the connection if the first message is unknown, but only replies with an error
         # to a later one. The connection then ends when that bus is replaced.
         await frames.send(encode(BusStatusRequest(with_nodes=False)))
-        await frames.send(encode(FollowSettings(number=0)))
+        await frames.send(encode(WatchSettings(request_id=0)))
         while (frame := await frames.receive()) is not None:
             try:
                 message = decode(frame)
             except UnknownMessageError:
                 continue
-            if isinstance(message, SettingsNews):
-                await self._follow(message.common)
+            if isinstance(message, SettingsUpdate):
+                await self._follow(message.settings)
 
     async def _follow(self, common: ClusterSettings) -> None:
         while True:

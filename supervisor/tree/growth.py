@@ -16,7 +16,12 @@ import trio
 
 from pycluster.cluster.charter.charter import MemberRecord
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
-from pycluster.cluster.messages.members import AdmitNodes, MembersChanged, MoveReplica, ReleaseNodes
+from pycluster.cluster.messages.members import (
+    AddNodesRequest,
+    MembershipReply,
+    MoveReplica,
+    RemoveNodesRequest,
+)
 from pycluster.runtime.client_sockets import remove_dead
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -90,7 +95,7 @@ class Growth:
         moved: dict[str, str] = {}
         try:
             for replica, primary in departure.moves:
-                await self._move(replica, primary, is_away=cluster_map.hosts_by_id[replica.host_id].is_out)
+                await self._move(replica, primary, is_away=cluster_map.hosts_by_id[replica.host_id].is_fenced)
                 moved[name_of_member(replica, config)] = name_of_member(primary, config)
             await self.remove(departure.leaving)
         except SupervisorError as exc:
@@ -133,7 +138,7 @@ class Growth:
         self._tree.open_ports(after)
         try:
             self._directory.write(after)
-            await self._ask(AdmitNodes(nodes=tuple(planned(after, plans))))
+            await self._ask(AddNodesRequest(nodes=tuple(planned(after, plans))))
         except SupervisorError:
             self._tree.open_ports(before)
             self._directory.remove_empty_folders(plans)
@@ -184,7 +189,7 @@ class Growth:
         members = {each.record.node_id for each in status.nodes}
         if missing := [plan for plan in config.staying_nodes if plan.node_id not in members]:
             log.info("resuming the addition of %s", few(names(missing)))
-            await self._ask(AdmitNodes(nodes=tuple(planned(config, missing))))
+            await self._ask(AddNodesRequest(nodes=tuple(planned(config, missing))))
             await self._share_anew(config.without_nodes([plan.node_id for plan in missing]))
 
     async def complete_removals(self) -> None:
@@ -202,7 +207,7 @@ class Growth:
         caches = self._tree.config.caches_of_memcached
         drops_data = drops_data or any(plan.plain_port in caches for plan in leaving)
         try:
-            await self._ask(ReleaseNodes(nodes=tuple(node_ids), drops_data=drops_data))
+            await self._ask(RemoveNodesRequest(nodes=tuple(node_ids), drops_data=drops_data))
         except RefusedError:
             staying = [attrs.evolve(plan, is_leaving=False) for plan in leaving]
             config = self._tree.config.with_nodes(staying)
@@ -243,7 +248,7 @@ class Growth:
                 log.warning("cannot delete the files of %s: %s", plan.name, exc)
             remove_dead(self._directory.path, [plan.port])
 
-    async def _ask(self, question: AdmitNodes | ReleaseNodes | MoveReplica) -> None:
+    async def _ask(self, question: AddNodesRequest | RemoveNodesRequest | MoveReplica) -> None:
         """Send a membership change to the bus.
 
         A bus that does not reply is restarted, because it is hung or too old to support the request.
@@ -264,9 +269,11 @@ class Growth:
         if answer.problem:
             raise RefusedError(answer.problem)
 
-    async def _ask_once(self, question: AdmitNodes | ReleaseNodes | MoveReplica) -> MembersChanged:
+    async def _ask_once(
+        self, question: AddNodesRequest | RemoveNodesRequest | MoveReplica
+    ) -> MembershipReply:
         socket = self._directory.bus_socket
-        return await ask(socket, question, MembersChanged, timeout_s=DECISION_TIMEOUT_S)
+        return await ask(socket, question, MembershipReply, timeout_s=DECISION_TIMEOUT_S)
 
 
 def replicate(config: ClusterConfig, replica: MemberRecord, primary: MemberRecord) -> None:

@@ -6,7 +6,7 @@ import attrs
 
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.messages.hosts import NodeSlots
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.votes.memory import PersistentState
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.state_file import load
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -50,8 +50,8 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
     if guest.cluster.cluster_map.cluster_id == config.cluster_id:
         return None
     _state_file, memory = load(directory.path / STATE_NAME)
-    assert isinstance(memory, Memory), "a running bus has written the state in the current format"
-    if len(memory.known.hosts) > 1:
+    assert isinstance(memory, PersistentState), "a running bus has written the state in the current format"
+    if len(memory.committed_map.hosts) > 1:
         raise InputError(
             "this cluster already has other hosts; run CLUSTER MEET from the other cluster instead"
         )
@@ -63,7 +63,7 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
                 "other cluster instead"
             )
     told = attrs.evolve(config, secret=guest.cluster.secret or config.secret)
-    cluster_map, joined = guest.join(told, _slots_of(memory.known))
+    cluster_map, joined = guest.join(told, _slots_of(memory.committed_map))
     return Acceptance(cluster_map, guest.identity.host_id, joined)
 
 

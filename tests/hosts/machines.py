@@ -38,7 +38,7 @@ class Host:
     @property
     def cluster_map(self) -> ClusterMap:
         """What its bus has on disk."""
-        return load_persistent_state(self.line.path).known
+        return load_persistent_state(self.line.path).committed_map
 
     @property
     def host_id(self) -> str:
@@ -103,7 +103,7 @@ def connect(address: str, port: int, **options: Any) -> Any:
 
 def wait_for_voters(host: Host, count: int) -> None:
     """Wait until so many hosts vote."""
-    wait_until(lambda: len(host.cluster_map.voters_before) == count, f"{count} voters")
+    wait_until(lambda: len(host.cluster_map.previous_voters) == count, f"{count} voters")
 
 
 def wait_for_copies(host: Host, count: int) -> None:

@@ -33,7 +33,7 @@ def test_administrative_commands_succeed_and_keep_the_data(hosts: tuple[Host, ..
     assert len(first.line.status()["elsewhere"]) == 4
 
     first.line.succeed("down")
-    wait_until(lambda: any(host.is_out for host in second.cluster_map.hosts), "the first host is missed")
+    wait_until(lambda: any(host.is_fenced for host in second.cluster_map.hosts), "the first host is missed")
     third.line.succeed("recover", "--lost", first.machine.address, "--yes")
     with second.machine.entered(), Cluster(second.machine.address, PORT) as client:
         assert {key: client.get(key) for key in VALUES} == VALUES

@@ -85,7 +85,7 @@ def test_nothing_crosses_in_the_clear_and_writes_go_on_without_a_host(
         with lan.cut_off(first.machine):
             writer.wait_for_all()
             wait_until(
-                lambda: second.cluster_map.hosts_by_id[first.host_id].is_out, "others lead in its place"
+                lambda: second.cluster_map.hosts_by_id[first.host_id].is_fenced, "others lead in its place"
             )
 
 

@@ -86,7 +86,8 @@ def test_pods_with_certificates_go_on_when_all_have_moved_and_the_first_has_lost
         pods[2].machine.run(lambda: connect(pods[0].machine.address, NODE_PORT))
     back_up_and_restore(objects, place / "pods", machines[3], client(pods[1], "secret", **tls))
     wait_until(
-        lambda: len(load_persistent_state(directory(pods[1])).known.voters_before) == 3, "all of them vote"
+        lambda: len(load_persistent_state(directory(pods[1])).committed_map.previous_voters) == 3,
+        "all of them vote",
     )
     stop(*processes)
     shutil.rmtree(directory(pods[0]))

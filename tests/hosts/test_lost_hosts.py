@@ -64,7 +64,7 @@ def test_writes_go_on_elsewhere_when_a_host_is_lost(
             writer.wait_for_all()
             if fault is not _killed:
                 assert "hears fewer than 2 of the 3 hosts" in lost.set(KEYS[0], "lost")
-            wait_until(lambda: others[0].cluster_map.hosts_by_id[lost.host_id].is_out, "it is out")
+            wait_until(lambda: others[0].cluster_map.hosts_by_id[lost.host_id].is_fenced, "it is out")
         wait_for_copies(others[0], 2)
         writer.wait_for_all()
     for host in spread:

@@ -79,7 +79,7 @@ def test_a_host_that_was_cut_off_closes_the_sessions_of_users_that_have_changed(
     second.join(first)
     wait_for_copies(first, 1)
     with lan.cut_off(second.machine):
-        wait_until(lambda: first.cluster_map.hosts_by_id[second.host_id].is_out, "it is missed")
+        wait_until(lambda: first.cluster_map.hosts_by_id[second.host_id].is_fenced, "it is missed")
         first.line.succeed("acl", "set", "bob", "resetpass", ">other")
         assert first.set("key", "later") == ""
         revoked, unchanged = Session(second, "bob b"), Session(second, "cy c")

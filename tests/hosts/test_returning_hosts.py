@@ -57,7 +57,7 @@ def test_a_host_with_an_old_state_is_heard_and_a_power_cut_of_all_is_survived(
     with ThreadPoolExecutor() as threads:
         starts = [threads.submit(host.line.succeed, "up", "--detach") for host in hosts]
         wait_until(lambda: any(map(_is_loading, hosts)), "a node loads its files")
-        coordinator = load_persistent_state(first.line.path).vote.promised.host_id
+        coordinator = load_persistent_state(first.line.path).acceptor_state.promised.host_id
         _kill_bus(next(host for host in hosts if host.host_id == coordinator))
         for started in starts:
             started.result()

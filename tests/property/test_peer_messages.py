@@ -13,8 +13,8 @@ from pycluster.cluster.host import Host
 from pycluster.cluster.messages import peers as peer_messages
 from pycluster.cluster.messages import runs as run_messages
 from pycluster.cluster.messages.local import is_message_class
-from pycluster.cluster.rules import Rules
-from pycluster.cluster.votes.memory import first_memory
+from pycluster.cluster.rules import FailoverRules
+from pycluster.cluster.votes.memory import initial_state
 
 PEERS = ("b" * 40, "c" * 40)
 KINDS = [
@@ -39,8 +39,10 @@ KINDS = [
 def test_a_host_goes_on_whatever_others_say(said: list[tuple[str, object, int]]) -> None:
     hosts = tuple(HostRecord(host_id=host_id) for host_id in (HOST_ID, *PEERS))
     voters = (HOST_ID, *PEERS)
-    cluster_map = attrs.evolve(planned_cluster_map(), hosts=hosts, voters=voters, voters_before=voters)
-    host = Host(first_memory(cluster_map, HOST_ID), Rules(node_timeout_ms=2_000), random.Random(1), now_ms=0)
+    cluster_map = attrs.evolve(planned_cluster_map(), hosts=hosts, voters=voters, previous_voters=voters)
+    host = Host(
+        initial_state(cluster_map, HOST_ID), FailoverRules(node_timeout_ms=2_000), random.Random(1), now_ms=0
+    )
     now_ms = 0
     for sender, message, passed_ms in said:
         now_ms += passed_ms

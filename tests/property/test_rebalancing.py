@@ -10,12 +10,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pycluster.cluster.charter.rebalancing import (
-    ALIKE,
-    NoTakerError,
+    UNIFORM_COSTS,
+    NoRecipientError,
     Transfer,
     WeightedShard,
+    plan_drain,
     rebalance,
-    vacate,
 )
 from pycluster.cluster.slots import SLOT_COUNT, compress, split_evenly
 
@@ -107,7 +107,7 @@ def test_a_shard_that_leaves_gives_all_and_the_others_keep_theirs(
 ) -> None:
     shards = [attrs.evolve(shard, weight=1.0) for shard in shards]
     gone = [shard.shard_id for shard in shards[: min(leaving, len(shards) - 1)]]
-    result = after(shards, transfers := vacate(shards, gone))
+    result = after(shards, transfers := plan_drain(shards, gone))
     assert not any(count(shard) for shard in result if shard.shard_id in gone)
     assert {transfer.source for transfer in transfers} <= {*gone}
     # Who has got something has no more than who has got nothing, but for one.
@@ -157,7 +157,7 @@ def test_what_is_nearly_even_stays_as_it_is() -> None:
 
 
 def test_somebody_has_to_have_the_slots() -> None:
-    with pytest.raises(NoTakerError):
+    with pytest.raises(NoRecipientError):
         rebalance([attrs.evolve(shard, weight=0.0) for shard in even_shards(3)])
-    with pytest.raises(NoTakerError):
-        vacate(even_shards(1), [shard_id(0)], ALIKE)
+    with pytest.raises(NoRecipientError):
+        plan_drain(even_shards(1), [shard_id(0)], UNIFORM_COSTS)

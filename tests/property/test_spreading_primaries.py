@@ -6,18 +6,18 @@ from collections import Counter
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pycluster.cluster.care.spreading_primaries import Led, spread_leaders
+from pycluster.cluster.care.spreading_primaries import ShardPlacement, balance_primaries
 
 
-def shard(number: int, *hosts: str) -> Led:
+def shard(number: int, *hosts: str) -> ShardPlacement:
     """A shard that the first of these hosts leads, with a replica on each of the others."""
     nodes = {f"{number}-{index}": host for index, host in enumerate(hosts)}
-    return Led(shard_id=str(number), leader=f"{number}-0", hosts=nodes)
+    return ShardPlacement(shard_id=str(number), primary=f"{number}-0", hosts=nodes)
 
 
-def loads(shards: list[Led], leaders: dict[str, str]) -> Counter[str]:
+def loads(shards: list[ShardPlacement], leaders: dict[str, str]) -> Counter[str]:
     counts = Counter({host: 0 for each in shards for host in each.hosts.values()})
-    counts.update(each.hosts[leaders.get(each.shard_id, each.leader)] for each in shards)
+    counts.update(each.hosts[leaders.get(each.shard_id, each.primary)] for each in shards)
     return counts
 
 
@@ -27,21 +27,21 @@ def loads(shards: list[Led], leaders: dict[str, str]) -> Counter[str]:
 @settings(max_examples=60)
 def test_no_other_choice_is_more_even(places: list[list[str]]) -> None:
     shards = [shard(number, *hosts) for number, hosts in enumerate(places)]
-    changed = spread_leaders(shards)
-    assert all(node_id != each.leader for each in shards if (node_id := changed.get(each.shard_id)))
+    changed = balance_primaries(shards)
+    assert all(node_id != each.primary for each in shards if (node_id := changed.get(each.shard_id)))
     least = min(
         max(loads(shards, dict(zip((each.shard_id for each in shards), leaders, strict=True))).values())
         for leaders in itertools.product(*(each.hosts for each in shards))
     )
     assert max(loads(shards, changed).values()) == least
-    assert spread_leaders(shards[::-1]) == changed
+    assert balance_primaries(shards[::-1]) == changed
 
 
 def test_after_a_failover_one_hand_over_is_enough() -> None:
     shards = [shard(1, "a", "b"), shard(2, "a", "b"), shard(3, "a", "c"), shard(4, "c", "b")]
-    assert len(spread_leaders(shards)) == 1
+    assert len(balance_primaries(shards)) == 1
 
 
 def test_what_is_even_or_on_one_host_stays() -> None:
-    assert spread_leaders([shard(1, "a", "b"), shard(2, "b", "a"), shard(3, "a", "b")]) == {}
-    assert spread_leaders([shard(1, "a", "a"), shard(2, "a", "a")]) == {}
+    assert balance_primaries([shard(1, "a", "b"), shard(2, "b", "a"), shard(3, "a", "b")]) == {}
+    assert balance_primaries([shard(1, "a", "a"), shard(2, "a", "a")]) == {}

@@ -54,7 +54,7 @@ def new_cluster_map(hosts: int, shards: int, replicas: int, *, has_witness: bool
         cluster_id=CLUSTER_ID,
         version=shards,
         voters=voters,
-        voters_before=voters,
+        previous_voters=voters,
         hosts=tuple(HostRecord(host_id=host_id) for host_id in host_ids),
         members=tuple(members),
         shards=tuple(records),

@@ -9,7 +9,7 @@ from simulation.processes import Process
 from simulation.world import Files, World
 
 from pycluster.cluster.view import NodeId
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.votes.memory import PersistentState
 
 BACKUP_MS = 4_000
 
@@ -19,7 +19,7 @@ class Backups:
     """What the disks of all hosts had a while ago."""
 
     world: World
-    memories: dict[str, Memory] = attrs.field(factory=dict)
+    memories: dict[str, PersistentState] = attrs.field(factory=dict)
     files: dict[NodeId, Files] = attrs.field(factory=dict)
     made: float = 0.0
 

@@ -23,31 +23,31 @@ from simulation.processes import Process
 from simulation.world import World
 
 from pycluster.cluster.care import candidates, run_table, succession
-from pycluster.cluster.care.candidates import FILE_SLACK_MS
+from pycluster.cluster.care.candidates import FILE_TIME_TOLERANCE_MS
 from pycluster.cluster.care.health import NodeHealth
-from pycluster.cluster.care.migrations import Migrations
-from pycluster.cluster.care.reporter import Reporter
+from pycluster.cluster.care.migrations import MigrationScheduler
+from pycluster.cluster.care.reporter import HostReporter
 from pycluster.cluster.charter.charter import Incarnation, ShardRecord
-from pycluster.cluster.copies import counts
+from pycluster.cluster.copies import is_up_to_date
 from pycluster.cluster.messages.peers import Ballot
-from pycluster.cluster.messages.runs import IncarnationReport, RunData
+from pycluster.cluster.messages.runs import IncarnationReport, ReplicationState
 
 
 def _is_linked(copy: IncarnationReport | None, leader: Incarnation | None, _owner: object) -> bool:
-    return counts(copy, leader, None)
+    return is_up_to_date(copy, leader, None)
 
 
 def _was_named(run: Incarnation, _data: object, shard: ShardRecord, *_args: object) -> bool:
     return run in shard.in_sync_set
 
 
-def _is_written_later(data: RunData, than: RunData) -> bool:
-    if data.history == than.history:
+def _is_written_later(data: ReplicationState, than: ReplicationState) -> bool:
+    if data.replication_id == than.replication_id:
         return data.offset > than.offset
-    return (data.written_unix_ms or 0) > (than.written_unix_ms or 0) + FILE_SLACK_MS
+    return (data.written_unix_ms or 0) > (than.written_unix_ms or 0) + FILE_TIME_TOLERANCE_MS
 
 
-def _has_more_keys(data: RunData, than: RunData) -> bool:
+def _has_more_keys(data: ReplicationState, than: ReplicationState) -> bool:
     return data.keys_count > than.keys_count
 
 
@@ -56,47 +56,47 @@ def _wait_for_nobody(*_args: object) -> Iterator[object]:
 
 
 def _forget_ballots(
-    self: Reporter, nodes: NodeHealth, cluster_map: Any, ballot: Ballot, **kwargs: int
+    self: HostReporter, nodes: NodeHealth, cluster_map: Any, ballot: Ballot, **kwargs: int
 ) -> None:
     _report(self, nodes, cluster_map, Ballot(number=0, host_id=ballot.host_id), **kwargs)
 
 
-def _believe_all_heard(self: Reporter, number: int) -> None:
-    self._heard = max(self._heard, number)
+def _believe_all_heard(self: HostReporter, number: int) -> None:
+    self._acked_seq = max(self._acked_seq, number)
 
 
 def _best_of_all(self: candidates.Candidates, _shard: ShardRecord) -> Incarnation:
-    return max(self.shown, key=lambda run: (self.shown[run].offset, run))
+    return max(self.reported, key=lambda run: (self.reported[run].offset, run))
 
 
 def _look_at_all_alike(*args: Any) -> candidates.Candidates:
-    return attrs.evolve(candidates.look_at(*args), barred=frozenset())
+    return attrs.evolve(candidates.collect_candidates(*args), barred=frozenset())
 
 
-_report = Reporter.handle_time
+_report = HostReporter.handle_time
 
 DATA_MUTANTS = (
     Mutant(
         name="a copy leads at once though it did not get on",
-        patches=((candidates, "_counted", _was_named),),
+        patches=((candidates, "_was_up_to_date", _was_named),),
         shown_by=link_flaps,
         seed=1,
     ),
     Mutant(
         name="a copy counts while its link is up now and then",
-        patches=((run_table, "counts", _is_linked),),
+        patches=((run_table, "is_up_to_date", _is_linked),),
         shown_by=host_is_lost_while_link_flaps,
         seed=1,
     ),
     Mutant(
         name="the files that were written last are the newest",
-        patches=((candidates, "has_more", _is_written_later),),
+        patches=((candidates, "is_ahead", _is_written_later),),
         shown_by=files_lie,
         seed=3,
     ),
     Mutant(
         name="who has no keys has nothing",
-        patches=((candidates, "has_more", _has_more_keys),),
+        patches=((candidates, "is_ahead", _has_more_keys),),
         shown_by=deleted_keys_stay_deleted,
         seed=1,
     ),
@@ -114,19 +114,19 @@ DATA_MUTANTS = (
     ),
     Mutant(
         name="who has said that its next run has all is not waited for",
-        patches=((NodeHealth, "handle_order", lambda *_args: None),),
+        patches=((NodeHealth, "handle_clean_shutdown", lambda *_args: None),),
         shown_by=owner_ends_without_a_copy,
         seed=1,
     ),
     Mutant(
         name="a host that decides anew is told nothing again",
-        patches=((Reporter, "handle_time", _forget_ballots),),
+        patches=((HostReporter, "handle_time", _forget_ballots),),
         shown_by=coordinator_restarts_while_a_node_loads,
         seed=1,
     ),
     Mutant(
         name="a host whose numbers are too low is never heard again",
-        patches=((Reporter, "handle_heard", _believe_all_heard),),
+        patches=((HostReporter, "handle_ack", _believe_all_heard),),
         shown_by=host_is_restored,
         seed=1,
     ),
@@ -138,7 +138,7 @@ DATA_MUTANTS = (
     ),
     Mutant(
         name="slots move though the only replica is about to come back",
-        patches=((Migrations, "_has_replica", lambda *_args: True),),
+        patches=((MigrationScheduler, "_has_replica", lambda *_args: True),),
         shown_by=target_dies_after_migration,
         seed=2,
     ),
@@ -156,7 +156,7 @@ DATA_MUTANTS = (
     ),
     Mutant(
         name="every replica may lead",
-        patches=((succession, "look_at", _look_at_all_alike),),
+        patches=((succession, "collect_candidates", _look_at_all_alike),),
         shown_by=replica_may_not_lead,
         seed=1,
     ),

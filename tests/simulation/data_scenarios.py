@@ -102,7 +102,7 @@ def deleted_keys_stay_deleted(seed: int) -> None:
 
 def confirmed_on_two_disks(seed: int) -> None:
     """Who confirmed a write is killed together with the primary, and both have it on disk."""
-    world = started(seed, replicas=2, copies=1, files_first=True)
+    world = started(seed, replicas=2, copies=1, fsync_always=True)
     owner, quick, slow = _first(world, copies=2)
     slow.is_slow = True
     world.pass_time(600)

@@ -65,7 +65,7 @@ def find_import(cluster_map: ClusterMap | None, number: int) -> tuple[ShardRecor
     """An import that a charter has, and the shard that it goes to."""
     for shard in () if cluster_map is None else cluster_map.shards:
         for each in shard.imports:
-            if each.number == number:
+            if each.import_id == number:
                 return shard, each
     return None
 
@@ -83,7 +83,7 @@ class Exports:
         directive = process.export_directive
         if directive is None or directive.incarnation != process.run:
             return
-        found = find_import(process.cluster_map, directive.number)
+        found = find_import(process.cluster_map, directive.import_id)
         if found is None:
             process.export = None
         else:
@@ -102,23 +102,26 @@ class Exports:
             return None
         has_copies = export.target.has_confirmed(export.reached)
         return ExportReport(
-            number=export.number,
+            import_id=export.number,
             keys_total=export.total,
             keys_sent=export.total,
             bytes_behind=len(export.waiting),
-            pause=process.slots_paused,
-            is_level=bool(process.slots_paused) and not export.waiting and not export.problem and has_copies,
+            pause_version=process.slots_paused,
+            is_caught_up=bool(process.slots_paused)
+            and not export.waiting
+            and not export.problem
+            and has_copies,
             problem=export.problem,
         )
 
     def _go_on(self, process: "Process", directive: ExportDirective, known: SlotImport) -> None:
-        if process.export is None or process.export.number != directive.number:
+        if process.export is None or process.export.number != directive.import_id:
             process.export = self._connect(process, directive)
         export = process.export
         if export is None:
             return
-        if directive.pause == known.since:
-            process.slots_paused, process.paused_slots = directive.pause, export.slots
+        if directive.pause_version == known.pause_version:
+            process.slots_paused, process.paused_slots = directive.pause_version, export.slots
         if not self._is_linked(process, export.target):
             export.problem = "the connection is lost"
         if export.problem or export.target.has_paused:
@@ -130,17 +133,19 @@ class Exports:
 
     def _connect(self, process: "Process", directive: ExportDirective) -> Export | None:
         """Begin, if the other node knows of the import and is there."""
-        found = find_import(process.cluster_map, directive.number)
-        target = None if found is None else self._world.process(found[0].leader)
+        found = find_import(process.cluster_map, directive.import_id)
+        target = None if found is None else self._world.process(found[0].primary)
         if target is None or not self._is_linked(process, target) or target.has_paused:
             return None
-        if target.shard is None or all(each.number != directive.number for each in target.shard.imports):
+        if target.shard is None or all(
+            each.import_id != directive.import_id for each in target.shard.imports
+        ):
             return None
         slots = written(directive.slots)
         self.clear(target, slots)
         has = contents(process.log, self._world.slot_of)
         waiting = sorted(number for slot in slots for number in has.get(slot, ()))
-        return Export(directive.number, slots, target, waiting, len(waiting), len(target.log))
+        return Export(directive.import_id, slots, target, waiting, len(waiting), len(target.log))
 
     def clear(self, target: "Process", slots: frozenset[int]) -> None:
         """What a node has of slots that come is of an earlier try, or of earlier times."""

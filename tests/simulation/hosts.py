@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING
 import attrs
 from simulation.processes import Process
 
-from pycluster.cluster.care.deposed import Deposed
-from pycluster.cluster.care.health import LOOKS_PER_TIMEOUT, HelloRefusedError
+from pycluster.cluster.care.deposed import DeposedPrimaries
+from pycluster.cluster.care.health import CHECKS_PER_TIMEOUT, HelloRefusedError
 from pycluster.cluster.charter.charter import HostId, Incarnation
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.peers import LeaseRequest
-from pycluster.cluster.messages.runs import ExportDirective, NodeDirective, RunEnd
+from pycluster.cluster.messages.runs import ExportDirective, FinalPosition, NodeDirective
 from pycluster.cluster.step import Step
 from pycluster.cluster.votes.leases import LEASE_MS
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.votes.memory import PersistentState
 from pycluster.cluster.votes.outbox import Envelope
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ class SimulatedHost:
 
     world: "World"
     host_id: HostId
-    disk: Memory
+    disk: PersistentState
     core: Host | None = None
     clock_rate: float = 1.0
     clock_offset: float = 0.0
@@ -42,7 +42,7 @@ class SimulatedHost:
     is_disk_full: bool = False
     is_stopped: bool = False
     lease_until_ms: int | None = None
-    _deposed: Deposed = attrs.field(factory=Deposed)
+    _deposed: DeposedPrimaries = attrs.field(factory=DeposedPrimaries)
     _wake_at: float = float("inf")
 
     @property
@@ -58,7 +58,7 @@ class SimulatedHost:
     @property
     def leads(self) -> bool:
         """Whether it makes the changes."""
-        return self.core is not None and self.core.leads and not self.is_stopped
+        return self.core is not None and self.core.is_coordinator and not self.is_stopped
 
     @property
     def is_well(self) -> bool:
@@ -77,7 +77,7 @@ class SimulatedHost:
         """The bus starts from what is on disk."""
         self.steady_since = self.began = self.world.timeline.now
         rng = random.Random(self.world.rng.random())
-        self._deposed = Deposed()
+        self._deposed = DeposedPrimaries()
         self.core = Host(self.disk, self.world.rules, rng, now_ms=self.now_ms)
         self.act()
         self.world.timeline.after(0, partial(self._look, self.core))
@@ -116,7 +116,7 @@ class SimulatedHost:
         data = process.data()
         if self.core is not None and data is not None:
             if self.host_id in self.world.older:
-                data = attrs.evolve(data, data_version=0, counting=None, refuses="")
+                data = attrs.evolve(data, data_version=0, up_to_date_replicas=None, write_error="")
             self.core.nodes.handle_data(process.run, data)
 
     def hear_loaded(self, process: Process) -> None:
@@ -130,16 +130,18 @@ class SimulatedHost:
         if self.is_stopped:
             self.world.timeline.after(100, partial(self.see_end, run))
         elif self.core is not None:
-            self.core.nodes.handle_ended(run, self._end_of(run), unix_ms=0)
+            self.core.nodes.handle_exited(run, self._end_of(run), unix_ms=0)
             self.act()
 
-    def _end_of(self, run: Incarnation) -> RunEnd | None:
+    def _end_of(self, run: Incarnation) -> FinalPosition | None:
         """What the page of a process says that has ended; hosts of an earlier release don't look."""
         process = self.world.process(run)
         if process is None or self.host_id in self.world.older:
             return None
         process.past.record(len(process.log), now_ms=int(self.world.timeline.now))
-        return RunEnd(incarnation=run, offset=len(process.log), counted_offset=process.past.in_sync_offset)
+        return FinalPosition(
+            incarnation=run, offset=len(process.log), up_to_date_offset=process.past.in_sync_offset
+        )
 
     def act(self) -> None:
         """Do what the core wants."""
@@ -149,7 +151,7 @@ class SimulatedHost:
         core.handle_time(now_ms=self.now_ms)
         while (step := core.poll_step()) is not None:
             self._do(core, step)
-        if not self._deposed.are_any(core) or core.lease_until_ms is None:
+        if not self._deposed.has_any(core) or core.lease_until_ms is None:
             self.lease_until_ms = core.lease_until_ms
         self.world.invariants.handle_cluster_map(core.cluster_map)
         for process in self.world.living(self.host_id):
@@ -185,7 +187,7 @@ class SimulatedHost:
             self._send(envelope)
         for directive in step.directives:
             self.world.timeline.after(0.3, partial(self._deliver, directive))
-        for run in step.end:
+        for run in step.kill:
             self.end(run)
         if step.save is not None:
             self.world.timeline.after(self.disk_ms, partial(self._saved, core, step))
@@ -193,9 +195,9 @@ class SimulatedHost:
     def _send(self, envelope: Envelope) -> None:
         message = envelope.message
         if not self.world.older.isdisjoint((self.host_id, envelope.to)):
-            message = envelope.otherwise or message
+            message = envelope.fallback or message
             if isinstance(message, LeaseRequest):
-                message = attrs.evolve(message, ballot=0)
+                message = attrs.evolve(message, ballot_fingerprint=0)
         self.world.send(self, envelope.to, message)
 
     def end(self, run: Incarnation) -> None:
@@ -231,8 +233,8 @@ class SimulatedHost:
                 process.past.record(len(process.log), now_ms=int(self.world.timeline.now))
                 if process.is_running:
                     awake.add(process.run.node_id)
-            core.look_at_nodes(awake, now_ms=self.now_ms, unix_ms=0)
+            core.check_nodes(awake, now_ms=self.now_ms, unix_ms=0)
             self.act()
         self.world.timeline.after(
-            self.world.rules.node_timeout_ms / LOOKS_PER_TIMEOUT, partial(self._look, core)
+            self.world.rules.node_timeout_ms / CHECKS_PER_TIMEOUT, partial(self._look, core)
         )

@@ -14,7 +14,7 @@ from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.peers import Accepted, Ballot, Promise
 from pycluster.cluster.view import ShardId
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.votes.memory import PersistentState
 from pycluster.runtime.frames import FRAME_BYTES_MAX
 
 if TYPE_CHECKING:
@@ -81,18 +81,18 @@ class Invariants:
 
     def _check_settings(self, cluster_map: ClusterMap) -> None:
         """S9: no later version lacks a setting that was confirmed."""
-        versions = {each.name: each.version for each in cluster_map.common.entries}
+        versions = {each.name: each.version for each in cluster_map.settings.entries}
         for name, version in self.settings.items():
             if cluster_map.version >= version > versions.get(name, 0):
                 raise BrokenRuleError(f"S9: version {cluster_map.version} lacks {name} of version {version}")
 
-    def handle_disk(self, host_id: HostId, memory: Memory) -> None:
+    def handle_disk(self, host_id: HostId, memory: PersistentState) -> None:
         """What a majority has on disk counts, whether anybody has noticed or not."""
-        vote = memory.vote
+        vote = memory.acceptor_state
         hosts = self.accepted_by.setdefault((vote.accepted_ballot, vote.accepted.version), set())
         if host_id not in hosts:
             hosts.add(host_id)
-            if vote.accepted.has_majority(hosts):
+            if vote.accepted.has_quorum(hosts):
                 self.handle_cluster_map(vote.accepted)
 
     def handle_message(self, sender: HostId, receiver: HostId, message: object) -> None:
@@ -124,7 +124,7 @@ class Invariants:
         if writer != process.run.run_id:
             raise BrokenRuleError(f"S2: two runs write under entry {shard.entry_version}")
         named = self.counted.get(shard.entry_version)
-        if named is None or named.shards_by_id[shard.shard_id].leader != process.run:
+        if named is None or named.shards_by_id[shard.shard_id].primary != process.run:
             raise BrokenRuleError(f"S3: no charter that counted names {process.run.run_id[-3:]}")
         newest = self.newest_writer.get(shard.shard_id, 0)
         if shard.entry_version < newest and self.writers[shard.shard_id, newest] != process.run.run_id:
@@ -145,7 +145,7 @@ class Invariants:
         """S8: of the processes of a host, the owner alone accepts at a plain port, as long as it serves."""
         shard = process.shard
         assert shard is not None
-        if process.has_paused or shard.leader != process.run:
+        if process.has_paused or shard.primary != process.run:
             raise BrokenRuleError(
                 f"S8: {process.run.run_id[-3:]} accepts clients of data that it does not own"
             )
@@ -170,7 +170,7 @@ class Invariants:
             return
         newest = self.newest_writer.get(shard.shard_id, 0)
         if newest > shard.entry_version and self.writers[shard.shard_id, newest] != process.run.run_id:
-            owner = self.world.process(self.counted[newest].shards_by_id[shard.shard_id].leader)
+            owner = self.world.process(self.counted[newest].shards_by_id[shard.shard_id].primary)
             if owner is not None and number not in owner.log:
                 raise BrokenRuleError(f"S4: {process.run.run_id[-3:]} confirms what its successor lacks")
 

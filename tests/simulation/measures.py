@@ -8,7 +8,7 @@ from simulation.exports import Entry
 from simulation.slot_writers import BrokenRuleError
 
 from pycluster.bus.runner.watched import OffsetHistory
-from pycluster.cluster.copies import COUNTS_WITHIN_MS
+from pycluster.cluster.copies import MAX_REPLICA_LAG_MS
 from pycluster.cluster.view import ShardId
 
 if TYPE_CHECKING:
@@ -78,7 +78,7 @@ class Forward:
         before = self._writers.get(shard_id)
         if before is not None and before.was_unreachable:
             length = min(length, before.confirmed)
-        age_ms = max(self.world.rules.node_timeout_ms, COUNTS_WITHIN_MS + 3 * LOOK_MS)
+        age_ms = max(self.world.rules.node_timeout_ms, MAX_REPLICA_LAG_MS + 3 * LOOK_MS)
         while length > 0 and self._time(log, length) > last - age_ms:
             length -= 1
         here = _common(owner.log, log, length)

@@ -30,7 +30,7 @@ from simulation.voter_scenarios import (
 )
 
 from pycluster.cluster.care import candidates, succession
-from pycluster.cluster.care.deposed import Deposed
+from pycluster.cluster.care.deposed import DeposedPrimaries
 from pycluster.cluster.care.gossip import Gossip
 from pycluster.cluster.care.run_table import IncarnationTable
 from pycluster.cluster.care.sync_set import InSyncSetTracker
@@ -41,10 +41,10 @@ from pycluster.cluster.host import Host
 from pycluster.cluster.messages import peers
 from pycluster.cluster.messages.peers import LeaseRequest, Promise
 from pycluster.cluster.messages.runs import NodeDirective
-from pycluster.cluster.rules import Rules
+from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.votes import ballots, leases
 from pycluster.cluster.votes.outbox import Outbox
-from pycluster.cluster.votes.recollection import Recollection
+from pycluster.cluster.votes.recollection import StaleStateCheck
 
 
 def _send_promises_at_once(self: Outbox, to: str, message: object) -> None:
@@ -59,49 +59,49 @@ def _change_at_once(self: ballots.Coordinator, *args: Any, **kwargs: Any) -> Non
     state = self._state
     if isinstance(state, ballots._Leading) and state.proposed is state.cluster_map:
         state.proposed = None
-        self._on_count(state.cluster_map)
+        self._on_commit(state.cluster_map)
 
 
 def _give_to_anybody(
-    self: leases.LeaseGiver, sender: str, message: LeaseRequest, accepted: ClusterMap, **kwargs: Any
+    self: leases.LeaseGrantor, sender: str, message: LeaseRequest, accepted: ClusterMap, **kwargs: Any
 ) -> None:
     up_to_date = attrs.evolve(message, version=accepted.version)
     _handle_request(self, sender, up_to_date, accepted, **kwargs)
 
 
-def _report_all_over(self: leases.LeaseGiver, accepted: ClusterMap, **kwargs: int) -> object:
-    out = tuple(host.host_id for host in accepted.hosts if host.is_out)
-    return attrs.evolve(_report(self, accepted, **kwargs), over=out)
+def _report_all_over(self: leases.LeaseGrantor, accepted: ClusterMap, **kwargs: int) -> object:
+    out = tuple(host.host_id for host in accepted.hosts if host.is_fenced)
+    return attrs.evolve(_report(self, accepted, **kwargs), lease_expired=out)
 
 
-def _promise_from_the_start(self: leases.LeaseGiver, *args: Any, **kwargs: Any) -> None:
+def _promise_from_the_start(self: leases.LeaseGrantor, *args: Any, **kwargs: Any) -> None:
     _begin_giving(self, *args, **kwargs)
-    self._began_ms = -(2**40)
+    self._started_ms = -(2**40)
 
 
 def _leave_at_once(self: InSyncSetTracker, shard: ShardRecord, *args: Any, **kwargs: Any) -> object:
     wanted = _decide(self, shard, *args, **kwargs)
     if not isinstance(wanted, NodeDirective) or len(shard.in_sync_set) < kwargs["copies"]:
         return wanted
-    runs = tuple(run for run in shard.in_sync_set if run.run_id in wanted.copies)
+    runs = tuple(run for run in shard.in_sync_set if run.run_id in wanted.proposed_in_sync_set)
     return ChangeInSyncSet(shard_id=shard.shard_id, entry_version=shard.entry_version, in_sync_set=runs)
 
 
 def _half_is_enough(self: ClusterMap, hosts: set[str]) -> bool:
-    return all(2 * len(hosts.intersection(each)) >= len(each) for each in (self.voters, self.voters_before))
+    return all(2 * len(hosts.intersection(each)) >= len(each) for each in (self.voters, self.previous_voters))
 
 
 def _call_it_ended(self: SimulatedHost, run: Incarnation) -> None:
     assert self.core is not None
-    self.core.nodes.handle_ended(run, unix_ms=0)
+    self.core.nodes.handle_exited(run, unix_ms=0)
 
 
-def _believe_oneself(self: Recollection, *_args: object) -> None:
+def _believe_oneself(self: StaleStateCheck, *_args: object) -> None:
     self.may_vote = True
 
 
 def _hear_the_owner_alone(
-    shard: ShardRecord, members: Iterable[MemberRecord], runs: IncarnationTable, rules: Rules
+    shard: ShardRecord, members: Iterable[MemberRecord], runs: IncarnationTable, rules: FailoverRules
 ) -> candidates.Candidates:
     return _look_at(shard, [each for each in members if each.node_id == shard.primary_id], runs, rules)
 
@@ -112,17 +112,17 @@ def _has_paused_lately(self: Process) -> bool:
 
 def _call_it_level(self: Exports, process: Process) -> object:
     report = _report_export(self, process)
-    return None if report is None else attrs.evolve(report, is_level=bool(report.pause))
+    return None if report is None else attrs.evolve(report, is_caught_up=bool(report.pause_version))
 
 
 _report_export = Exports.report
-_send_saved = Outbox.send_saved
+_send_saved = Outbox.send_after_save
 _handle_promise = ballots.Coordinator.handle_promise
-_handle_request = leases.LeaseGiver.handle_request
-_report = leases.LeaseGiver.report
-_begin_giving = leases.LeaseGiver.__init__
+_handle_request = leases.LeaseGrantor.handle_request
+_report = leases.LeaseGrantor.report
+_begin_giving = leases.LeaseGrantor.__init__
 _decide = InSyncSetTracker.decide
-_look_at = candidates.look_at
+_look_at = candidates.collect_candidates
 
 NEVER: Callable[[object], bool] = lambda _self: False  # noqa: E731
 ACKNOWLEDGED = Plan(seed=0, copies=1, steps=12, pause_ms=4_000)
@@ -132,20 +132,20 @@ QUICK = attrs.evolve(EVENTUAL, steps=40, pause_ms=700, node_timeout_ms=400)
 MUTANTS = (
     Mutant(
         name="a voter goes by a state file that was restored",
-        patches=((Recollection, "handle_recalled", _believe_oneself),),
+        patches=((StaleStateCheck, "handle_reply", _believe_oneself),),
         shown_by=yesterdays_memory,
     ),
     Mutant(
         name="a voter that has forgotten who is out gives leases",
         patches=(
-            (Recollection, "may_give_leases", lambda _self, **_kwargs: True),
-            (Host, "_newest", property(lambda self: self._agreement.voter.vote.accepted)),
+            (StaleStateCheck, "may_grant_leases", lambda _self, **_kwargs: True),
+            (Host, "_latest_map", property(lambda self: self._consensus.acceptor.vote.accepted)),
         ),
         shown_by=yesterdays_memory,
     ),
     Mutant(
         name="a voter that starts has promised nothing",
-        patches=((leases.LeaseGiver, "__init__", _promise_from_the_start),),
+        patches=((leases.LeaseGrantor, "__init__", _promise_from_the_start),),
         shown_by=voter_restarts,
     ),
     Mutant(
@@ -169,10 +169,10 @@ MUTANTS = (
     Mutant(
         name="a voter promises before that is on disk",
         patches=(
-            (Outbox, "send_saved", _send_promises_at_once),
+            (Outbox, "send_after_save", _send_promises_at_once),
             # Otherwise others remind it of most of what it has forgotten.
-            (Recollection, "handle_recalled", _believe_oneself),
-            (Recollection, "_is_answered", lambda *_args: True),
+            (StaleStateCheck, "handle_reply", _believe_oneself),
+            (StaleStateCheck, "_has_enough_replies", lambda *_args: True),
         ),
         shown_by=forgotten_promise,
         seed=1,
@@ -184,23 +184,23 @@ MUTANTS = (
     ),
     Mutant(
         name="a silent host's primaries are replaced before its lease is over",
-        patches=((leases.LeaseGiver, "report", _report_all_over),),
+        patches=((leases.LeaseGrantor, "report", _report_all_over),),
         shown_by=attrs.evolve(QUICK, only=("cut_link", "cut_off_host", "bad_network")),
     ),
     Mutant(
         name="a host that follows an older charter gets a lease",
-        patches=((leases.LeaseGiver, "handle_request", _give_to_anybody),),
+        patches=((leases.LeaseGrantor, "handle_request", _give_to_anybody),),
         shown_by=lease_before_news,
     ),
     Mutant(
         name="a host has a lease though a node has not heard that it was replaced",
-        patches=((Deposed, "are_any", lambda _self, _host: False),),
+        patches=((DeposedPrimaries, "has_any", lambda _self, _host: False),),
         shown_by=owner_hangs_on_return,
         seed=1,
     ),
     Mutant(
         name="a new bus renews the lease before older processes have said what they know",
-        patches=((Deposed, "_may_one_be_behind", lambda _self, _host: False),),
+        patches=((DeposedPrimaries, "_any_may_be_stale", lambda _self, _host: False),),
         shown_by=owner_hangs_while_its_bus_restarts,
         seed=1,
     ),
@@ -211,12 +211,12 @@ MUTANTS = (
     ),
     Mutant(
         name="an owner that restarts leads from its files though a copy lives",
-        patches=((succession, "look_at", _hear_the_owner_alone),),
+        patches=((succession, "collect_candidates", _hear_the_owner_alone),),
         shown_by=attrs.evolve(EVENTUAL, only=("kill_node",)),
     ),
     Mutant(
         name="one copy's offset is enough in acknowledged mode",
-        patches=((candidates, "copies_needed", lambda _shard, _rules: 1),),
+        patches=((candidates, "reports_needed", lambda _shard, _rules: 1),),
         shown_by=attrs.evolve(
             ACKNOWLEDGED, nodes=9, pause_ms=2_000, only=("slow_copy", "kill_node", "cut_off_host")
         ),
@@ -229,7 +229,7 @@ MUTANTS = (
     ),
     Mutant(
         name="half of the voters are enough",
-        patches=((ClusterMap, "has_majority", _half_is_enough),),
+        patches=((ClusterMap, "has_quorum", _half_is_enough),),
         shown_by=attrs.evolve(EVENTUAL, only=("change_voters", "cut_off_host")),
         seed=1,
     ),
@@ -246,12 +246,12 @@ MUTANTS = (
     ),
     Mutant(
         name="voters change twice within a lease",
-        patches=((ballots, "PROMISE_MS", 0),),
+        patches=((ballots, "GRANT_MS", 0),),
         shown_by=voters_change_twice,
     ),
     Mutant(
         name="a host that sends and doesn't hear counts as there",
-        patches=((leases, "ROUNDS_OPEN_MAX", 10**9),),
+        patches=((leases, "PENDING_ROUNDS_MAX", 10**9),),
         shown_by=deaf_host,
     ),
     Mutant(
@@ -267,17 +267,17 @@ MUTANTS = (
     ),
     Mutant(
         name="what has changed is entered whatever was there before",
-        patches=((amendment, "_is_meant", lambda *_args: True),),
+        patches=((amendment, "_digest_matches", lambda *_args: True),),
         shown_by=missed_version,
     ),
     Mutant(
         name="a host is told of settings as if it knew what they are",
-        patches=((peers, "version_for", lambda _cluster_map: 1),),
+        patches=((peers, "protocol_version_for", lambda _cluster_map: 1),),
         shown_by=older_host_stays,
     ),
     Mutant(
         name="what one host lacks of another's news is never found",
-        patches=((Gossip, "handle_versions", lambda *_args: None),),
+        patches=((Gossip, "handle_version_vector", lambda *_args: None),),
         shown_by=attrs.evolve(EVENTUAL, only=("kill_node", "cut_off_host")),
     ),
     *DATA_MUTANTS,

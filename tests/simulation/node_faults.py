@@ -22,7 +22,7 @@ class NodeFaults(Undoing):
         if process is None:
             return "nobody is left to be killed"
         self.world.kill(process.run)
-        leads = process.shard is not None and process.shard.leader == process.run
+        leads = process.shard is not None and process.shard.primary == process.run
         return f"kill {process.run.node_id[-2:]}{', which owns its slots' if leads else ''}"
 
     def stop_node(self, rng: random.Random) -> str:

@@ -17,5 +17,5 @@ def as_heard(message: Any) -> Any:
     for name in ("charter", "accepted"):
         cluster_map = getattr(message, name, None)
         if isinstance(cluster_map, ClusterMap):
-            message = attrs.evolve(message, **{name: attrs.evolve(cluster_map, common=NO_SETTINGS)})
+            message = attrs.evolve(message, **{name: attrs.evolve(cluster_map, settings=NO_SETTINGS)})
     return message

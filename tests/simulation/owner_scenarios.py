@@ -20,7 +20,7 @@ from simulation.staging import (
 from simulation.world import NODE_TIMEOUT_MS
 
 from pycluster.cluster.charter.charter import Incarnation
-from pycluster.cluster.messages.peers import CharterNews
+from pycluster.cluster.messages.peers import CommittedMap
 
 
 def plain_port_loses_its_host(seed: int) -> None:
@@ -33,7 +33,7 @@ def plain_port_loses_its_host(seed: int) -> None:
 
     def lead_there(hosts: Iterable[SimulatedHost]) -> bool:
         cluster_maps = [host.core.cluster_map for host in hosts if host.core is not None]
-        return all(cluster_map.shards_by_id[shard_id].leader == new.run for cluster_map in cluster_maps)
+        return all(cluster_map.shards_by_id[shard_id].primary == new.run for cluster_map in cluster_maps)
 
     others = [host for host in world.hosts.values() if host.host_id != old.host_id]
     wait(world, lambda: lead_there(others), 500, "another host leads")
@@ -67,7 +67,7 @@ def stale_news(seed: int) -> None:
     """Valkey, issues 3468 and 753: old news sent replicas to a dead primary, or into a circle."""
     world = started(seed)
     old = world.cluster_map.shards[0]
-    news = CharterNews(cluster_map=next(iter(world.hosts.values())).core.cluster_map)  # type: ignore[union-attr]
+    news = CommittedMap(cluster_map=next(iter(world.hosts.values())).core.cluster_map)  # type: ignore[union-attr]
     world.kill(owner_of(world, old.shard_id).run)
     world.pass_time(2_000)
     new = owner_of(world, old.shard_id)
@@ -246,7 +246,7 @@ def owner_hangs_while_its_bus_restarts(seed: int) -> None:
     host = world.hosts[old.host_id]
 
     def has_learned() -> bool:
-        return host.disk.vote.accepted.shards_by_id[shard_id].leader != old.run
+        return host.disk.acceptor_state.accepted.shards_by_id[shard_id].primary != old.run
 
     wait(world, has_learned, NODE_TIMEOUT_MS / 2, "its host was heard again")
     host.start()

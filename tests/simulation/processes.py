@@ -9,7 +9,13 @@ from simulation.measures import Counting
 
 from pycluster.bus.runner.watched import OffsetHistory
 from pycluster.cluster.charter.charter import ClusterMap, Incarnation, ShardRecord
-from pycluster.cluster.messages.runs import ExportDirective, ExportReport, NodeDirective, ProbeReport, RunData
+from pycluster.cluster.messages.runs import (
+    ExportDirective,
+    ExportReport,
+    NodeDirective,
+    ProbeReport,
+    ReplicationState,
+)
 from pycluster.cluster.view import SlotImport
 
 if TYPE_CHECKING:
@@ -91,31 +97,33 @@ class Process:
             and self.world.timeline.now - since > 3 * self.world.rules.node_timeout_ms
         )
 
-    def data(self) -> RunData | None:
+    def data(self) -> ReplicationState | None:
         """What it says of its copy; nothing while it loads its files."""
         if self.is_loading:
             return None
         shard = self.shard
         version = 0 if shard is None else shard.entry_version
         if self.is_foreign:
-            return RunData(seal=self.sealed, pause=self.paused, entry_version=version)
+            return ReplicationState(
+                fence_version=self.sealed, pause_version=self.paused, entry_version=version
+            )
         are_there = bool(self.copies) and shard is not None and self._enough(self.confirmed, set(self.copies))
-        return RunData(
-            follows=self.follows,
-            history=self.history,
+        return ReplicationState(
+            upstream_run_id=self.follows,
+            replication_id=self.history,
             offset=len(self.log),
             # All is removed at once only while clients write nothing.
             keys_count=0 if self.log and isinstance(self.log[-1], Removed) else len(self.log),
             written_unix_ms=self.written_ms,
-            seal=self.sealed,
-            pause=self.paused,
-            copies=self.copies if are_there else (),
-            moves_slots=True,
+            fence_version=self.sealed,
+            pause_version=self.paused,
+            caught_up_set=self.copies if are_there else (),
+            supports_migration=True,
             export=self.world.exports.report(self),
             entry_version=version,
             data_version=self.version,
-            counting=self.counting.runs if self.leads else None,
-            refuses="its disk is full" if self.refuses else "",
+            up_to_date_replicas=self.counting.runs if self.leads else None,
+            write_error="its disk is full" if self.refuses else "",
             no_failover=self.no_failover,
             probe=self.probe,
         )
@@ -136,7 +144,7 @@ class Process:
 
     def may_resume(self, known: SlotImport | None) -> bool:
         """Whether the charter lets it write again to slots that it has paused for an import."""
-        return known is None or known.since > self.slots_paused
+        return known is None or known.pause_version > self.slots_paused
 
     def handle_shard(self, shard: ShardRecord) -> None:
         """The bus says what the charter has of its shard."""
@@ -169,11 +177,11 @@ class Process:
 
     def is_named(self, shard: ShardRecord) -> bool:
         """Whether the charter has this very run as the owner."""
-        return shard.leader == self.run
+        return shard.primary == self.run
 
     def may_follow(self, owner: "Process") -> bool:
         """Both say which version they have of their shard's entry when they connect."""
-        return self.shard is not None and owner.shard is not None and owner.run == self.shard.leader
+        return self.shard is not None and owner.shard is not None and owner.run == self.shard.primary
 
     def handle_directive(self, directive: NodeDirective | ExportDirective) -> None:
         """The coordinator wants something."""
@@ -186,15 +194,15 @@ class Process:
         if directive.probe:
             self.world.streams.probe(self, directive.probe)
             return
-        if directive.pause >= shard.entry_version:
+        if directive.pause_version >= shard.entry_version:
             self.close_port()
-            self.paused, self.paused_at = directive.pause, self.world.timeline.now
-        if directive.copies:
-            self.copies = directive.copies
-        if directive.seal >= shard.entry_version and self.sealed != directive.seal:
+            self.paused, self.paused_at = directive.pause_version, self.world.timeline.now
+        if directive.proposed_in_sync_set:
+            self.copies = directive.proposed_in_sync_set
+        if directive.fence_version >= shard.entry_version and self.sealed != directive.fence_version:
             self.world.streams.drain(self)
-            if not directive.reach or len(self.log) >= directive.reach:
-                self.sealed = directive.seal
+            if not directive.until_offset or len(self.log) >= directive.until_offset:
+                self.sealed = directive.fence_version
                 self.let_go()
 
     def close_port(self) -> None:

@@ -7,10 +7,10 @@ from simulation.faults import Faults
 from simulation.invariants import BrokenRuleError
 from simulation.world import NODE_TIMEOUT_MS, World
 
-from pycluster.cluster.care.charter_view import view_of
-from pycluster.cluster.care.health import NodeLife
-from pycluster.cluster.care.succession import DELAY_MAX_MS
-from pycluster.cluster.messages.peers import NodeNews
+from pycluster.cluster.care.charter_view import build_view
+from pycluster.cluster.care.health import LocalNodeState
+from pycluster.cluster.care.succession import BACKOFF_MAX_MS
+from pycluster.cluster.messages.peers import NodeGossip
 
 BEGIN_MS = 3_000
 HEAL_MS = 2 * NODE_TIMEOUT_MS
@@ -146,7 +146,7 @@ def shorten(plan: Plan) -> tuple[Plan, BrokenRuleError] | None:
 def check_healed(world: World) -> None:
     """L1: every shard is served, and all hosts agree."""
     # An owner that died soon after it began may have to be waited for.
-    end_ms = world.timeline.now + HEAL_MS + DELAY_MAX_MS
+    end_ms = world.timeline.now + HEAL_MS + BACKOFF_MAX_MS
     while missing := _missing(world):
         if world.timeline.now >= end_ms:
             raise BrokenRuleError(f"L1: {missing}")
@@ -165,17 +165,19 @@ def _missing(world: World) -> str:
     if paused := {slot for process in world.living() if process.leads for slot in process.paused_slots}:
         return f"writes to {len(paused)} slots are paused"
     cores = [host.core for host in world.hosts.values() if host.core]
-    if faulty := [life for core in cores for life in core.lives.values() if _blocks_writes(world, life)]:
+    if faulty := [
+        life for core in cores for life in core.node_states.values() if _blocks_writes(world, life)
+    ]:
         return f"{faulty[0].node_id[-3:]} is reported as unable to acknowledge writes"
     versions = {core.cluster_map.version for core in cores}
     if len(versions) > 1:
         return f"hosts follow different versions: {sorted(versions)}"
-    views = [view_of(core.cluster_map, core.lives, version=0) for core in cores]
+    views = [build_view(core.cluster_map, core.node_states, version=0) for core in cores]
     different = {node.name for view in views for node in view.nodes if node != views[0].node(node.node_id)}
     return f"hosts see different things of {sorted(different)}" if different else ""
 
 
-def _blocks_writes(world: World, life: NodeLife | NodeNews) -> bool:
+def _blocks_writes(world: World, life: LocalNodeState | NodeGossip) -> bool:
     """Whether a primary is reported to block writes although its shard has enough replicas."""
     member, fault = world.members.get(life.node_id), life.replication_fault
     if member is None or fault is None:

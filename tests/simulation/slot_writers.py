@@ -74,7 +74,7 @@ class SlotWriters:
             if taker is None or giver is None or taker.shard_id == giver.shard_id:
                 continue
             self.moves += 1
-            if (giver.leader, taker.leader) != (writer.run, process.run):
+            if (giver.primary, taker.primary) != (writer.run, process.run):
                 continue
             if missing:
                 raise BrokenRuleError(f"S4: slot {slot} has moved without {len(missing)} writes")

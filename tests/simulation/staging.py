@@ -9,9 +9,9 @@ from simulation.world import NODE_TIMEOUT_MS, World
 
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.host import Host
-from pycluster.cluster.messages.peers import Accept, AcceptAmended, CharterAmended, CharterNews, Prepare
+from pycluster.cluster.messages.peers import Accept, AcceptDelta, CommittedDelta, CommittedMap, Prepare
 
-NEWS_OF_CLUSTER_MAPS = (Accept, AcceptAmended, CharterAmended, CharterNews, Prepare)
+NEWS_OF_CLUSTER_MAPS = (Accept, AcceptDelta, CommittedDelta, CommittedMap, Prepare)
 
 
 def started(seed: int, **options: object) -> World:

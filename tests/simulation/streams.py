@@ -87,7 +87,7 @@ class Streams:
     def drain(self, process: Process) -> None:
         """A copy runs what its socket has received: up to the end, from a process that ended on its host."""
         shard = process.shard
-        owner = None if shard is None else self._world.process(shard.leader)
+        owner = None if shard is None else self._world.process(shard.primary)
         is_linked = owner is not None and process.follows == owner.run.run_id and not process.flaps_ms
         if owner is not None and is_linked and owner.host_id == process.host_id:
             process.log += owner.log[len(process.log) :]
@@ -105,13 +105,13 @@ class Streams:
             if world.network.connects(process.host_id, each.host_id)
         }
 
-        if (owner := world.process(process.shard.leader)) is not None:
+        if (owner := world.process(process.shard.primary)) is not None:
             owner.was_unreachable |= owner.run.node_id in peers - reachable
 
         def report() -> None:
             process.is_probing = False
             process.probe = ProbeReport(
-                number=number,
+                round=number,
                 reachable=tuple(sorted(reachable)),
                 unreachable=tuple(sorted(peers - reachable)),
             )
@@ -123,7 +123,7 @@ class Streams:
 
     def _owner(self, process: Process) -> Process | None:
         """Whom a copy has a link with."""
-        owner = None if process.shard is None else self._world.process(process.shard.leader)
+        owner = None if process.shard is None else self._world.process(process.shard.primary)
         if owner is None or not owner.is_running or not owner.leads:
             return None
         network = self._world.network

@@ -52,8 +52,8 @@ def reports(world):
     cores = [host.core for host in world.hosts.values()]
     return [
         (
-            list(acknowledgement_waits(core.cluster_map, core.lives).values()),
-            [str(stall) for stall in replication_stalls(core.cluster_map, core.lives)],
+            list(acknowledgement_waits(core.cluster_map, core.node_states).values()),
+            [str(stall) for stall in replication_stalls(core.cluster_map, core.node_states)],
         )
         for core in cores
     ]

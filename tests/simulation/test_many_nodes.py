@@ -3,7 +3,7 @@
 from simulation.runs import Plan, play
 from simulation.traffic import MeteredWorld, measure
 
-from pycluster.cluster.messages.peers import BeatAnswer, VoterReport
+from pycluster.cluster.messages.peers import HeartbeatReply, VoterReport
 
 
 def test_a_hundred_nodes_are_well_for_minutes_of_faults():
@@ -26,7 +26,7 @@ def test_hosts_without_a_vote_report_nothing_of_the_others():
 
     class Listening(MeteredWorld):
         def send(self, sender, receiver, message):
-            if isinstance(message, BeatAnswer):
+            if isinstance(message, HeartbeatReply):
                 reports[sender.host_id] = message.report
             super().send(sender, receiver, message)
 

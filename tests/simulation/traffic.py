@@ -120,6 +120,6 @@ def _knows(host: SimulatedHost, run: Incarnation) -> bool:
     core = host.core
     if core is None:
         return False
-    life, shard = core.lives.get(run.node_id), core.cluster_map.shard_of(run.node_id)
+    life, shard = core.node_states.get(run.node_id), core.cluster_map.shard_of(run.node_id)
     is_over = life is not None and (life.run_id != run.run_id or life.health is not Health.ONLINE)
-    return is_over and shard is not None and shard.leader not in (None, run)
+    return is_over and shard is not None and shard.primary not in (None, run)

@@ -18,12 +18,12 @@ from simulation.staging import (
 )
 from simulation.world import NODE_TIMEOUT_MS, World
 
-from pycluster.cluster.charter.changes import AddHost, Change, ChangeVoter, Together
+from pycluster.cluster.charter.changes import AddHost, AtomicChanges, Change, ChangeVoter
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.cluster.charter.member_changes import AddMember
 from pycluster.cluster.charter.setting_changes import ChangeSettings
-from pycluster.cluster.messages.peers import Accept, AcceptAmended
-from pycluster.cluster.votes.leases import LEASE_MS, PROMISE_MS
+from pycluster.cluster.messages.peers import Accept, AcceptDelta
+from pycluster.cluster.votes.leases import GRANT_MS, LEASE_MS
 
 
 def missed_version(seed: int) -> None:
@@ -54,7 +54,7 @@ def voters_change_twice(seed: int) -> None:
     voters, wanted = host.core.cluster_map.voters, [each for each in world.hosts if each != host.host_id][:2]
     while len(changed) < 2 and world.timeline.now < 20_000:
         if wanted:
-            host.core.propose(ChangeVoter(host_id=wanted.pop(0), votes=False), now_ms=host.now_ms)
+            host.core.propose(ChangeVoter(host_id=wanted.pop(0), is_voter=False), now_ms=host.now_ms)
             host.act()
         world.pass_time(5)
         now = host.core.cluster_map.voters
@@ -63,7 +63,7 @@ def voters_change_twice(seed: int) -> None:
             voters = now
             changed.append(world.timeline.now)
     demand(len(changed) == 2, "L1: voters don't change")
-    demand(changed[1] - changed[0] >= 0.95 * PROMISE_MS, "S2: voters change twice within a lease")
+    demand(changed[1] - changed[0] >= 0.95 * GRANT_MS, "S2: voters change twice within a lease")
 
 
 def deaf_host(seed: int) -> None:
@@ -102,7 +102,7 @@ def found_version_is_lost(seed: int) -> None:
     world = started(seed)
     first = coordinator_of(world)
     others = [host for host in world.hosts.values() if host is not first]
-    world.lost = {(host.host_id, kind) for host in others for kind in (Accept, AcceptAmended)}
+    world.lost = {(host.host_id, kind) for host in others for kind in (Accept, AcceptDelta)}
     world.kill(owner_of(world, world.cluster_map.shards[0].shard_id).run)
     world.pass_time(300)
     first.core = None
@@ -125,8 +125,8 @@ def forgotten_promise(seed: int) -> None:
     voter.disk_ms = 400
     cut_off(world, first)
     assert voter.core is not None
-    before = voter.core.memory().vote.promised
-    while voter.core.memory().vote.promised == before:
+    before = voter.core.persistent_state().acceptor_state.promised
+    while voter.core.persistent_state().acceptor_state.promised == before:
         world.pass_time(1)
     voter.core = None
     world.network.cuts.clear()
@@ -174,8 +174,8 @@ def older_host_stays(seed: int) -> None:
     proposal = first.core.propose(change, now_ms=first.now_ms)
     first.act()
     world.pass_time(500)
-    if proposal is not None and proposal.counts:
-        world.invariants.handle_setting("hz", newest_cluster_map(world).common.version)
+    if proposal is not None and proposal.is_committed:
+        world.invariants.handle_setting("hz", newest_cluster_map(world).settings.version)
     first.core = None
     world.lost.clear()
     wait(world, lambda: world.coordinator() is not None, 9_000, "the coordinator has ended")
@@ -192,7 +192,7 @@ def hosts_join(seed: int) -> None:
     first = coordinator_of(world)
     wait(
         world,
-        lambda: len(newest_cluster_map(world).voters_before) == 3,
+        lambda: len(newest_cluster_map(world).previous_voters) == 3,
         3 * NODE_TIMEOUT_MS,
         "all hosts are there",
     )
@@ -219,7 +219,7 @@ def _join(world: World, host_id: str) -> None:
     )
     changes: list[Change] = [AddHost(host=HostRecord(host_id=host_id))]
     changes += [AddMember(member=member) for member in members]
-    have_coordinator(world, lambda core, now_ms: core.propose(Together(tuple(changes)), now_ms=now_ms))
+    have_coordinator(world, lambda core, now_ms: core.propose(AtomicChanges(tuple(changes)), now_ms=now_ms))
     wait(
         world,
         lambda: host_id in newest_cluster_map(world).hosts_by_id,

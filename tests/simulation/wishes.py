@@ -87,7 +87,9 @@ class UpOptions:
             host_id = rng.choice(sorted(self.world.hosts))
             if host_id in voters and not self._keeps_majority({*voters} - {host_id}):
                 continue
-            core.propose(ChangeVoter(host_id=host_id, votes=host_id not in voters), now_ms=coordinator.now_ms)
+            core.propose(
+                ChangeVoter(host_id=host_id, is_voter=host_id not in voters), now_ms=coordinator.now_ms
+            )
             coordinator.act()
             wanted.append(host_id[-2:])
             self.world.pass_time(rng.uniform(0, 50))
@@ -96,7 +98,7 @@ class UpOptions:
     def _keeps_majority(self, voters: set[str]) -> bool:
         """Whether at least two `voters` remain, and most of them can vote: a restored voter cannot."""
         cores = [self.world.hosts[voter].core for voter in voters]
-        restored = sum(core is not None and core._agreement._recollection.has_forgotten for core in cores)
+        restored = sum(core is not None and core._consensus._stale_state_check.is_stale for core in cores)
         return len(voters) >= 2 and 2 * restored < len(voters)
 
     def change_settings(self, rng: random.Random) -> str:
@@ -106,7 +108,7 @@ class UpOptions:
             # Nobody is asked as long as there is a host that knows nothing of it.
             return "nobody could change settings"
         name, value = rng.choice(("hz", "maxmemory", "timeout")), str(rng.randrange(1_000))
-        change = ChangeSettings(since=host.core.cluster_map.common.version, given={name: value})
+        change = ChangeSettings(since=host.core.cluster_map.settings.version, given={name: value})
         proposal = host.core.propose(change, now_ms=host.now_ms)
         host.act()
         if proposal is not None:
@@ -115,10 +117,10 @@ class UpOptions:
 
     def _await_setting(self, proposal: Proposal, name: str, value: str) -> None:
         """Hear what comes of a change of settings."""
-        if not proposal.is_over:
+        if not proposal.is_done:
             self.world.timeline.after(5, partial(self._await_setting, proposal, name, value))
         elif not proposal.problem:
-            entries = self.world.invariants.newest.common.entries
+            entries = self.world.invariants.newest.settings.entries
             versions = [each.version for each in entries if (each.name, each.value) == (name, value)]
             self.world.invariants.handle_setting(name, max(versions, default=0))
 

@@ -16,10 +16,10 @@ from simulation.streams import Streams
 
 from pycluster.cluster.care.handover import Switchover
 from pycluster.cluster.charter.charter import ClusterMap, HostId, Incarnation, MemberRecord
-from pycluster.cluster.messages.runs import EndsInOrder
-from pycluster.cluster.rules import Rules
+from pycluster.cluster.messages.runs import CleanShutdown
+from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId, ShardId
-from pycluster.cluster.votes.memory import first_memory
+from pycluster.cluster.votes.memory import initial_state
 
 NODE_TIMEOUT_MS = 2_000
 WRITE_MS = 30.0
@@ -73,7 +73,9 @@ class World:
         self.network = Network(self.timeline, self.rng)
         self.copies = copies
         self.pace = pace
-        self.rules = Rules(ack_replicas=copies, node_timeout_ms=node_timeout_ms, files_first=files_first)
+        self.rules = FailoverRules(
+            ack_replicas=copies, node_timeout_ms=node_timeout_ms, fsync_always=files_first
+        )
         self.invariants = Invariants(self)
         self.lost: set[tuple[HostId, type]] = set()
         """Hosts that messages of a kind don't reach."""
@@ -95,7 +97,7 @@ class World:
         versions = random.Random(f"{seed}/versions")
         self.older = {host.host_id for host in cluster_map.hosts if is_mixed and versions.random() < 0.5}
         self.hosts = {
-            host.host_id: SimulatedHost(self, host.host_id, first_memory(cluster_map, host.host_id))
+            host.host_id: SimulatedHost(self, host.host_id, initial_state(cluster_map, host.host_id))
             for host in cluster_map.hosts
         }
         self.slot_of: dict[int, int | None] = {}
@@ -161,7 +163,7 @@ class World:
     def join(self, cluster_map: ClusterMap, host_id: HostId) -> None:
         """A machine starts that a charter has taken in, with its nodes."""
         members = [member for member in cluster_map.members if member.host_id == host_id]
-        self.hosts[host_id] = host = SimulatedHost(self, host_id, first_memory(cluster_map, host_id))
+        self.hosts[host_id] = host = SimulatedHost(self, host_id, initial_state(cluster_map, host_id))
         host.clock_offset = self.rng.randrange(1_000_000)
         host.start()
         for member in members:
@@ -201,7 +203,7 @@ class World:
         process = self.process(run)
         if process is None or not process.is_alive:
             return
-        if self.rules.files_first and not process.is_loading:
+        if self.rules.fsync_always and not process.is_loading:
             self.save_files(process)
         process.is_alive = process.leads = False
         del self._living[process.host_id][run]
@@ -233,8 +235,8 @@ class World:
         if process.may_write and host.core is not None:
             process.has_parted = True
             self.save_files(process)
-            order = EndsInOrder(offset=len(process.log), is_kept=True)
-            host.core.nodes.handle_order(process.run, order)
+            order = CleanShutdown(offset=len(process.log), is_persisted=True)
+            host.core.nodes.handle_clean_shutdown(process.run, order)
         self.kill(process.run)
 
     def restart(self, node_id: NodeId) -> None:

@@ -9,7 +9,7 @@ from pycluster.bus.process import SOCKET_NAME
 from pycluster.client import Cluster
 from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.messages.local import decode, encode
-from pycluster.cluster.messages.requests import RequestEnded, TransferProgress, TransferSlots
+from pycluster.cluster.messages.requests import RequestDone, TransferProgress, TransferSlots
 from pycluster.cluster.slots import SlotRange
 from pycluster.runtime.frames import FrameDecoder, encode_frame
 
@@ -24,13 +24,13 @@ class SlotTransfer:
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self._socket.settimeout(ANSWER_S)
         self._socket.connect(str(directory / SOCKET_NAME))
-        self._socket.sendall(encode_frame(encode(TransferSlots(number=1, transfers=transfers))))
+        self._socket.sendall(encode_frame(encode(TransferSlots(request_id=1, transfers=transfers))))
 
     def progress(self) -> Iterator[TransferProgress]:
         """What the bus says, until all is over; raises AssertionError if something went wrong."""
         while isinstance(message := self._receive(), TransferProgress):
             yield message
-        assert isinstance(message, RequestEnded)
+        assert isinstance(message, RequestDone)
         assert not message.problem, message
 
     def wait(self) -> None:

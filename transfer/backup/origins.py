@@ -10,7 +10,7 @@ from pycluster.client import Address, Cluster, ClusterError, ResponseError
 from pycluster.client.address import UNKNOWN_HOST
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, Part, Request, Topology
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, bits_of, ranges_of
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, from_bitset, to_bitset
 from pycluster.runtime import clock
 from pycluster.supervisor.report.node_replies import info_fields
 from pycluster.transfer.backup.coverage import Look, Traffic
@@ -97,7 +97,7 @@ class Origin:
         """Return the RDB file name for these slots, without its extension."""
         if not self.has_slots:
             return f"port-{self.plain_port}" if self.plain_port else "server"
-        ranges = ranges_of(slots)
+        ranges = from_bitset(slots)
         return f"slots-{ranges[0].start}-{ranges[-1].end}"
 
     def _lacks_keys(self, owner: Address, other: Address, slot: int) -> bool:
@@ -127,7 +127,7 @@ def slot_owners(client: Cluster[bytes]) -> dict[Address, int]:
     for start, end, (host, port, *_), *_replicas in client.execute("CLUSTER", "SLOTS", node=asked):
         name = (host or b"").decode()
         address = Address(asked.host if name in ("", UNKNOWN_HOST) else name, port)
-        owners[address] = owners.get(address, 0) | bits_of([SlotRange(start, end)])
+        owners[address] = owners.get(address, 0) | to_bitset([SlotRange(start, end)])
     return owners
 
 

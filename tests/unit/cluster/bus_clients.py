@@ -14,11 +14,11 @@ from unit.cluster.plans import hello
 
 from pycluster.bus.process import serve
 from pycluster.bus.spec import BusSpec
-from pycluster.cluster.messages.known_view import KnownView
+from pycluster.cluster.messages.known_view import CachedView
 from pycluster.cluster.messages.local import (
     BusStatus,
     BusStatusRequest,
-    NodeStatus,
+    NodeStats,
     NodeWelcome,
     TopologyUpdate,
     decode,
@@ -30,10 +30,10 @@ from pycluster.runtime.frames import FrameStream
 M = TypeVar("M")
 
 PROCESS: list[int] = []
-KNOWN: WeakKeyDictionary[FrameStream, KnownView] = WeakKeyDictionary()
+KNOWN: WeakKeyDictionary[FrameStream, CachedView] = WeakKeyDictionary()
 """What the nodes at the tests' ends of connections have been told."""
 
-FIGURES = NodeStatus(keys_count=1, memory_used_bytes=2, clients_count=3)
+FIGURES = NodeStats(keys_count=1, memory_used_bytes=2, clients_count=3)
 
 
 @asynccontextmanager
@@ -63,7 +63,7 @@ async def join(
     await frames.send(encode(said if port is None else attrs.evolve(said, port=port)))
     welcome = await receive(frames)
     assert isinstance(welcome, NodeWelcome)
-    KNOWN[frames] = KnownView(welcome.view)
+    KNOWN[frames] = CachedView(welcome.view)
     return frames, welcome.view
 
 

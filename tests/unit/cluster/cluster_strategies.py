@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from unit.cluster.plans import planned_cluster_map
 
 from pycluster.bus.peers import handshake as peer_handshake
-from pycluster.cluster.charter.amendment import Amendment, amendment_of
+from pycluster.cluster.charter.amendment import MapDelta, compute_delta
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.messages import local as messages
 from pycluster.cluster.messages import members as member_requests
@@ -87,8 +87,8 @@ def instances(kind: type[Any]) -> st.SearchStrategy[Any]:
         )
     if kind is ClusterMap:
         return st.builds(planned_cluster_map, st.sampled_from([2, 6]), st.integers(0, 1))
-    if kind is Amendment:
-        return st.builds(amendment_of, instances(ClusterMap), instances(ClusterMap))
+    if kind is MapDelta:
+        return st.builds(compute_delta, instances(ClusterMap), instances(ClusterMap))
     return st.builds(kind, **{field.name: for_field(kind, field.name) for field in attrs.fields(kind)})
 
 

@@ -6,9 +6,9 @@ from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_id, ru
 
 from pycluster.cluster.charter.charter import ClusterMap, Incarnation, ShardRecord
 from pycluster.cluster.host import Host
-from pycluster.cluster.messages.runs import ExportDirective, NodeDirective, RunData, RunEnd
-from pycluster.cluster.rules import Rules
-from pycluster.cluster.votes.memory import Memory, first_memory
+from pycluster.cluster.messages.runs import ExportDirective, FinalPosition, NodeDirective, ReplicationState
+from pycluster.cluster.rules import FailoverRules
+from pycluster.cluster.votes.memory import PersistentState, initial_state
 
 TIMEOUT_MS = 2_000
 
@@ -19,8 +19,8 @@ class OneHost:
     def __init__(
         self, *, copies: int = 0, files_first: bool = False, cluster_map: ClusterMap | None = None
     ) -> None:
-        rules = Rules(ack_replicas=copies, files_first=files_first, node_timeout_ms=TIMEOUT_MS)
-        self.memory: Memory = first_memory(cluster_map or planned_cluster_map(), HOST_ID)
+        rules = FailoverRules(ack_replicas=copies, fsync_always=files_first, node_timeout_ms=TIMEOUT_MS)
+        self.memory: PersistentState = initial_state(cluster_map or planned_cluster_map(), HOST_ID)
         self.host = Host(self.memory, rules, random.Random(1), now_ms=0)
         self.now_ms = 0
         self.directives: list[NodeDirective] = []
@@ -34,7 +34,7 @@ class OneHost:
         while (step := self.host.poll_step()) is not None:
             self.directives += (each for each in step.directives if isinstance(each, NodeDirective))
             self.exports += (each for each in step.directives if isinstance(each, ExportDirective))
-            self.ended += step.end
+            self.ended += step.kill
             if step.save is not None:
                 self.memory = step.save
                 self.host.handle_saved(now_ms=self.now_ms)
@@ -56,23 +56,27 @@ class OneHost:
 
     def say(self, index: int, run: int = 1, **data: object) -> None:
         """A run says what its copy is worth."""
-        self.host.nodes.handle_data(run_of(index, run), RunData(**data))  # type: ignore[arg-type]
+        self.host.nodes.handle_data(run_of(index, run), ReplicationState(**data))  # type: ignore[arg-type]
         self.settle()
 
     def confirm(self, index: int) -> None:
         """An owner says that the copies it was asked about have all that was confirmed."""
         asked = [
-            directive.copies
+            directive.proposed_in_sync_set
             for directive in self.directives
-            if directive.incarnation == run_of(index) and directive.copies
+            if directive.incarnation == run_of(index) and directive.proposed_in_sync_set
         ]
         self.say(index, copies=asked[-1])
 
     def end(self, index: int, run: int = 1, *, offset: int | None = None, counted: int = 0) -> None:
         """A run's process ends; its stream at ``offset``, a second after it was at ``counted``."""
         run_id = run_of(index, run)
-        end = None if offset is None else RunEnd(incarnation=run_id, offset=offset, counted_offset=counted)
-        self.host.nodes.handle_ended(run_id, end, unix_ms=0)
+        end = (
+            None
+            if offset is None
+            else FinalPosition(incarnation=run_id, offset=offset, up_to_date_offset=counted)
+        )
+        self.host.nodes.handle_exited(run_id, end, unix_ms=0)
         self.settle()
 
     def shard(self, index: int = 0) -> ShardRecord:
@@ -86,6 +90,6 @@ class OneHost:
         for index in range(6):
             self.start(index)
         for index in range(3, 6):
-            self.say(index, follows=run_id(index - 3), history="first", offset=10)
+            self.say(index, upstream_run_id=run_id(index - 3), replication_id="first", offset=10)
         self.pass_time(10_000)
         self.directives.clear()

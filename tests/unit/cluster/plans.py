@@ -3,7 +3,7 @@
 import itertools
 from collections.abc import Callable
 
-from pycluster.cluster.care.charter_view import view_of
+from pycluster.cluster.care.charter_view import build_view
 from pycluster.cluster.charter.charter import ClusterMap, Incarnation
 from pycluster.cluster.messages.local import NodeHello
 from pycluster.cluster.plan import PlannedNode, assign_roles
@@ -57,7 +57,7 @@ def planned_cluster_map(node_count: int = 6, replica_count: int = 1) -> ClusterM
 
 def planned_view(node_count: int = 6, replica_count: int = 1) -> ClusterView:
     """The first view of a plan: nobody has said hello."""
-    return view_of(planned_cluster_map(node_count, replica_count), {}, version=0)
+    return build_view(planned_cluster_map(node_count, replica_count), {}, version=0)
 
 
 def hello(index: int, run: int = 1, pid: int = 1) -> NodeHello:

@@ -28,19 +28,19 @@ from pycluster.bus.spec import BusSpec
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.messages.local import NodeExited, encode
-from pycluster.cluster.messages.requests import RequestEnded, TransferSlots
+from pycluster.cluster.messages.requests import RequestDone, TransferSlots
 from pycluster.cluster.messages.runs import (
     ExportDirective,
     ExportReport,
-    NodeData,
     NodeDirective,
-    RunData,
+    ReplicationState,
+    ReplicationStateUpdate,
     SwitchoverReply,
     SwitchoverRequest,
 )
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, Health, LinkState, Role
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.votes.memory import PersistentState
 from pycluster.files.first_state import STATE_NAME, create_state
 from pycluster.files.lease_page import PAGE_NAME, read_page
 from pycluster.files.state_file import load
@@ -93,11 +93,13 @@ async def test_silence_becomes_a_suspicion_after_the_node_timeout(spec: BusSpec)
 
 async def test_nodes_may_not_write_for_ever_where_other_hosts_decide(spec: BusSpec) -> None:
     state_file, memory = load(spec.directory / STATE_NAME)
-    assert isinstance(memory, Memory)
-    cluster_map, other = memory.known, HostRecord(host_id="b" * 40)
+    assert isinstance(memory, PersistentState)
+    cluster_map, other = memory.committed_map, HostRecord(host_id="b" * 40)
     voters = (memory.host_id, other.host_id)
-    shared = attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other), voters=voters, voters_before=voters)
-    state_file.save(attrs.evolve(memory, vote=attrs.evolve(memory.vote, accepted=shared)))
+    shared = attrs.evolve(
+        cluster_map, hosts=(*cluster_map.hosts, other), voters=voters, previous_voters=voters
+    )
+    state_file.save(attrs.evolve(memory, acceptor_state=attrs.evolve(memory.acceptor_state, accepted=shared)))
     # It has no port for them, as when an old cluster.json was put back.
     async with running(spec):
         assert read_page(spec.directory)[0] is not None
@@ -122,16 +124,21 @@ async def test_a_stopped_primary_is_killed_and_its_replica_is_asked_to_lead(
     async with running(attrs.evolve(spec, node_timeout_ms=50)):
         primary = await connect(spec)
         await primary.send(encode(hello(0, 1, other_process.pid)))
-        await primary.send(encode(NodeData(data=RunData())))
+        await primary.send(encode(ReplicationStateUpdate(data=ReplicationState())))
         replica, _ = await join(spec, 3)
-        await replica.send(encode(NodeData(data=RunData(follows=run_id(0)))))
-        while not (view := await next_view(replica)).node(node_id(3)).counts:
+        await replica.send(encode(ReplicationStateUpdate(data=ReplicationState(upstream_run_id=run_id(0)))))
+        while not (view := await next_view(replica)).node(node_id(3)).is_in_sync:
             pass
         other_process.send_signal(signal.SIGSTOP)
         directive = await next_of(replica, NodeDirective)
-        assert (directive.incarnation, directive.seal) == (run_of(3), view.node(node_id(3)).entry_version)
+        assert (directive.incarnation, directive.fence_version) == (
+            run_of(3),
+            view.node(node_id(3)).entry_version,
+        )
         assert other_process.wait() == -signal.SIGKILL
-        await replica.send(encode(NodeData(data=RunData(seal=directive.seal))))
+        await replica.send(
+            encode(ReplicationStateUpdate(data=ReplicationState(fence_version=directive.fence_version)))
+        )
         while (record := (await next_view(replica)).node(node_id(3))).role is not Role.PRIMARY:
             pass
         assert record.run_id == run_id(3)
@@ -141,18 +148,24 @@ async def test_of_two_replicas_that_ask_to_lead_at_once_one_does_and_the_other_i
     create_state(spec.directory, CLUSTER_ID, plan(3, 2))
     async with running(spec):
         primary, _ = await join(spec, 0)
-        await primary.send(encode(NodeData(data=RunData())))
+        await primary.send(encode(ReplicationStateUpdate(data=ReplicationState())))
         replicas = [(await join(spec, index))[0] for index in (1, 2)]
         for replica in replicas:
-            await replica.send(encode(NodeData(data=RunData(follows=run_id(0)))))
-        while not all(node.record.counts for node in (await status(spec)).nodes[1:]):
+            await replica.send(
+                encode(ReplicationStateUpdate(data=ReplicationState(upstream_run_id=run_id(0))))
+            )
+        while not all(node.record.is_in_sync for node in (await status(spec)).nodes[1:]):
             pass
         for replica in replicas:
-            await replica.send(encode(SwitchoverRequest(number=7, to_me=True)))
-        version = (await next_of(primary, NodeDirective)).pause
-        await primary.send(encode(NodeData(data=RunData(pause=version, offset=5))))
+            await replica.send(encode(SwitchoverRequest(request_id=7, promote_self=True)))
+        version = (await next_of(primary, NodeDirective)).pause_version
+        await primary.send(
+            encode(ReplicationStateUpdate(data=ReplicationState(pause_version=version, offset=5)))
+        )
         await next_of(replicas[0], NodeDirective)
-        await replicas[0].send(encode(NodeData(data=RunData(seal=version, offset=5))))
+        await replicas[0].send(
+            encode(ReplicationStateUpdate(data=ReplicationState(fence_version=version, offset=5)))
+        )
         answers = [await next_of(replica, SwitchoverReply) for replica in replicas]
         assert [answer.problem for answer in answers] == ["", "another replica has taken over"]
 
@@ -187,7 +200,9 @@ async def test_until_clients_are_sent_on_only_the_two_owners_hear_that_slots_hav
 
         async def say(frames: FrameStream, **export: object) -> None:
             report = ExportReport(**export) if export else None  # type: ignore[arg-type]
-            await frames.send(encode(NodeData(data=RunData(moves_slots=True, export=report))))
+            await frames.send(
+                encode(ReplicationStateUpdate(data=ReplicationState(supports_migration=True, export=report)))
+            )
 
         def owner_of_moved(frames: FrameStream) -> str:
             """As the node at this connection knows it."""
@@ -202,20 +217,20 @@ async def test_until_clients_are_sent_on_only_the_two_owners_hear_that_slots_hav
         asking = await connect(spec)
         shards = [view.node(node_id(index)).shard_id for index in (0, 1)]
         transfer = Transfer(source=shards[0], target=shards[1], slots=moved)
-        await asking.send(encode(TransferSlots(number=1, transfers=(transfer,))))
-        number = (await next_of(source, ExportDirective)).number
+        await asking.send(encode(TransferSlots(request_id=1, transfers=(transfer,))))
+        number = (await next_of(source, ExportDirective)).import_id
         # Nobody sends such a message: it hears all views until the end.
         tasks.start_soon(next_of, other, ClusterView)
         await say(source, number=number)
-        pause = (await next_of(source, ExportDirective)).pause
-        await say(source, number=number, pause=pause, is_level=True)
+        pause = (await next_of(source, ExportDirective)).pause_version
+        await say(source, number=number, pause_version=pause, is_caught_up=True)
         for frames in (source, target):
             while owner_of_moved(frames) != node_id(1):
                 await next_view(frames)
         await trio.testing.wait_all_tasks_blocked()
         assert KNOWN[other].view.node(node_id(1)).imports
         await say(source)
-        assert not (await next_of(asking, RequestEnded)).problem
+        assert not (await next_of(asking, RequestDone)).problem
         await trio.testing.wait_all_tasks_blocked()
         assert owner_of_moved(other) == node_id(1)
         tasks.cancel_scope.cancel()

@@ -12,7 +12,7 @@ from unit.cluster.plans import hello, run_id
 from pycluster.bus.requests.conversations import UNSUPPORTED_REQUEST
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.messages.local import BusStatusRequest, HelloRefused, NodeExited, encode
-from pycluster.cluster.messages.requests import RequestEnded
+from pycluster.cluster.messages.requests import RequestDone
 from pycluster.runtime.frames import FRAME_BYTES_MAX, encode_frame
 
 pytestmark = pytest.mark.usefixtures("some_process")
@@ -80,4 +80,4 @@ async def test_what_a_node_of_a_later_version_says_besides_is_passed_over_or_ref
         frames, _ = await join(spec, 0)
         await frames.send({"v": 2, "t": "NodeMood", "mood": "good"})
         await frames.send({"v": 2, "t": "NodeWish", "number": 7})
-        assert await next_of(frames, RequestEnded) == RequestEnded(number=7, problem=UNSUPPORTED_REQUEST)
+        assert await next_of(frames, RequestDone) == RequestDone(request_id=7, problem=UNSUPPORTED_REQUEST)

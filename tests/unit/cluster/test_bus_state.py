@@ -17,7 +17,7 @@ from pycluster.bus import process as bus
 from pycluster.bus.process import BusError, serve
 from pycluster.bus.runner import runner as host_runner
 from pycluster.bus.spec import BusSpec
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.votes.memory import PersistentState
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.state_file import StateFile, load
 from pycluster.runtime.private_socket import listen_privately
@@ -32,7 +32,7 @@ async def test_a_restarted_bus_knows_its_cluster_and_numbers_its_views_above(spe
         _, after = await join(spec, 0)
     assert after.version > before.version
     assert [node.shard_id for node in after.nodes] == [node.shard_id for node in before.nodes]
-    assert after.owners[1].slots == before.owners[1].slots
+    assert after.slot_owners[1].slots == before.slot_owners[1].slots
 
 
 async def test_a_node_on_another_port_is_on_disk_before_anyone_hears_of_it(spec: BusSpec) -> None:
@@ -50,7 +50,7 @@ async def test_a_change_that_cannot_be_saved_is_not_shown_until_it_can(
     failures = iter([OSError("disk full"), OSError("disk full")])
     save = StateFile.save
 
-    def failing_twice(file: StateFile, memory: Memory) -> None:
+    def failing_twice(file: StateFile, memory: PersistentState) -> None:
         for failure in failures:
             raise failure
         save(file, memory)
@@ -67,8 +67,8 @@ async def test_a_change_that_cannot_be_saved_is_not_shown_until_it_can(
 
 def _saved_port(spec: BusSpec) -> int:
     memory = load(spec.directory / STATE_NAME)[1]
-    assert isinstance(memory, Memory)
-    return memory.known.members_by_id[node_id(0)].port
+    assert isinstance(memory, PersistentState)
+    return memory.committed_map.members_by_id[node_id(0)].port
 
 
 async def test_a_state_of_the_first_release_opens_with_its_owners(spec: BusSpec) -> None:
@@ -76,8 +76,8 @@ async def test_a_state_of_the_first_release_opens_with_its_owners(spec: BusSpec)
     (spec.directory / STATE_NAME).write_bytes(data.read_bytes())
     async with running(spec):
         _, view = await join(spec, 0)
-    assert [str(owner.slots[0]) for owner in view.owners] == ["0-5460", "5461-10922", "10923-16383"]
-    assert [owner.config_epoch for owner in view.owners] == [1, 2, 3]
+    assert [str(owner.slots[0]) for owner in view.slot_owners] == ["0-5460", "5461-10922", "10923-16383"]
+    assert [owner.config_epoch for owner in view.slot_owners] == [1, 2, 3]
 
 
 async def test_the_state_of_another_cluster_is_refused(spec: BusSpec) -> None:

@@ -9,15 +9,15 @@ from pycluster.bus.spec import BusSpec
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.pubsub import (
     NodeSubscriptions,
-    PeerBegins,
-    PeerComplete,
-    PeerGone,
+    PeerDisconnected,
+    PeerListingBegin,
+    PeerListingComplete,
     PeerSubscriptions,
+    SubscriptionBarrier,
+    SubscriptionBarrierAck,
+    SubscriptionKind,
     SubscriptionsBegin,
-    SubscriptionsCheck,
     SubscriptionsComplete,
-    SubscriptionsHeard,
-    Topic,
 )
 from pycluster.cluster.pubsub import interest
 from pycluster.cluster.view import LinkState
@@ -34,18 +34,20 @@ async def test_nodes_hear_what_the_others_have_subscribers_for(
         publisher, _ = await join(spec, 0)
         subscriber, _ = await join(spec, 1)
         await subscriber.send(encode(SubscriptionsBegin(link="node-1.sock")))
-        await subscriber.send(encode(NodeSubscriptions(topic=Topic.CHANNEL, added=(b"news",))))
+        await subscriber.send(encode(NodeSubscriptions(topic=SubscriptionKind.CHANNEL, added=(b"news",))))
         await subscriber.send(encode(SubscriptionsComplete()))
-        await subscriber.send(encode(SubscriptionsCheck(number=5)))
-        assert await next_of(publisher, PeerBegins) == PeerBegins(node_id=node_id(1), link="node-1.sock")
+        await subscriber.send(encode(SubscriptionBarrier(number=5)))
+        assert await next_of(publisher, PeerListingBegin) == PeerListingBegin(
+            node_id=node_id(1), link="node-1.sock"
+        )
         while (await next_of(publisher, PeerSubscriptions)).added != (b"news",):
             pass
-        await next_of(publisher, PeerComplete)
-        question = await next_of(publisher, SubscriptionsCheck)
-        await publisher.send(encode(SubscriptionsHeard(number=question.number)))
-        assert (await next_of(subscriber, SubscriptionsHeard)).number == 5
+        await next_of(publisher, PeerListingComplete)
+        question = await next_of(publisher, SubscriptionBarrier)
+        await publisher.send(encode(SubscriptionBarrierAck(number=question.number)))
+        assert (await next_of(subscriber, SubscriptionBarrierAck)).number == 5
         await subscriber.aclose()
-        assert await next_of(publisher, PeerGone) == PeerGone(node_id=node_id(1))
+        assert await next_of(publisher, PeerDisconnected) == PeerDisconnected(node_id=node_id(1))
 
 
 async def test_a_node_that_leaves_too_much_unread_has_to_begin_anew(
@@ -58,7 +60,7 @@ async def test_a_node_that_leaves_too_much_unread_has_to_begin_anew(
         await subscriber.send(encode(SubscriptionsBegin(link="node-1.sock")))
         while (await status(spec)).nodes[0].record.link is LinkState.CONNECTED:
             names = tuple(b"%060d" % number for number in range(1_000))
-            await subscriber.send(encode(NodeSubscriptions(topic=Topic.CHANNEL, added=names)))
+            await subscriber.send(encode(NodeSubscriptions(topic=SubscriptionKind.CHANNEL, added=names)))
         await deaf.aclose()
         again, _ = await join(spec, 0)
         assert (await next_of(again, PeerSubscriptions)).node_id == node_id(1)

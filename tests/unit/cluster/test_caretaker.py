@@ -7,10 +7,10 @@ from unit.cluster.plans import HOST_ID, planned_cluster_map, run_of
 from pycluster.cluster.care.caretaker import Controller
 from pycluster.cluster.charter.changes import PromotePrimary
 from pycluster.cluster.messages.peers import HostReport
-from pycluster.cluster.messages.runs import IncarnationReport, RunData
-from pycluster.cluster.rules import Rules
+from pycluster.cluster.messages.runs import IncarnationReport, ReplicationState
+from pycluster.cluster.rules import FailoverRules
 
-EVENTUAL = Rules(ack_replicas=0, node_timeout_ms=2_000)
+EVENTUAL = FailoverRules(ack_replicas=0, node_timeout_ms=2_000)
 LATER_MS = 60_000
 
 
@@ -26,18 +26,18 @@ def test_copies_are_waited_for_as_the_owners_host_wants_it(copies, leader):
     shard = attrs.evolve(shard, primary_run_id=owner_run, is_new=False, in_sync_set=(run_of(1), run_of(2)))
     controller = Controller(EVENTUAL)
     controller.handle_cluster_map(attrs.evolve(cluster_map, shards=(shard,)))
-    data = {1: RunData(seal=shard.entry_version, offset=5), 2: None}
+    data = {1: ReplicationState(fence_version=shard.entry_version, offset=5), 2: None}
     runs = tuple(
         IncarnationReport(incarnation=run_of(index), is_connected=True, data=shown)
         for index, shown in data.items()
     )
     files_first = None if copies is None else False
     report = HostReport(
-        number=1, incarnations=runs, ended=(run_of(0),), ack_replicas=copies, files_first=files_first
+        seq=1, incarnations=runs, exited=(run_of(0),), ack_replicas=copies, fsync_always=files_first
     )
     controller.handle_report(HOST_ID, report)
-    controller.look(now_ms=0)
-    changes, _directives = controller.look(now_ms=LATER_MS)
+    controller.reconcile(now_ms=0)
+    changes, _directives = controller.reconcile(now_ms=LATER_MS)
     assert [change.incarnation for change in changes if isinstance(change, PromotePrimary)] == (
         [] if leader is None else [leader]
     )

@@ -10,8 +10,8 @@ from pycluster.cluster.charter.changes import (
     ChangeMemberAddress,
     ChangeVoter,
     PromotePrimary,
-    SetHostOut,
-    amend,
+    SetHostFenced,
+    apply_changes,
 )
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.plan import PlanError
@@ -38,7 +38,7 @@ def test_a_plan_becomes_shards_with_slots_and_an_epoch_each():
         node_id(0),
         node_id(3),
     ]
-    assert all(shard.leader is None and shard.is_new for shard in CLUSTER_MAP.shards)
+    assert all(shard.primary is None and shard.is_new for shard in CLUSTER_MAP.shards)
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ def test_a_plan_of_no_cluster_is_refused(broken, complaint):
 
 
 def test_many_changes_are_one_version():
-    cluster_map, refused = amend(CLUSTER_MAP, [enter(CLUSTER_MAP, index) for index in (0, 1, 5)])
+    cluster_map, refused = apply_changes(CLUSTER_MAP, [enter(CLUSTER_MAP, index) for index in (0, 1, 5)])
     assert not refused
     assert cluster_map.version == CLUSTER_MAP.version + 1
     assert [shard.primary_id for shard in cluster_map.shards] == [node_id(0), node_id(1), node_id(5)]
@@ -70,21 +70,21 @@ def test_many_changes_are_one_version():
 
 def test_a_change_that_was_thought_out_for_an_older_entry_is_refused():
     late = enter(CLUSTER_MAP, 3)
-    cluster_map, _ = amend(CLUSTER_MAP, [enter(CLUSTER_MAP, 0)])
-    same, refused = amend(cluster_map, [late])
+    cluster_map, _ = apply_changes(CLUSTER_MAP, [enter(CLUSTER_MAP, 0)])
+    same, refused = apply_changes(cluster_map, [late])
     assert same is cluster_map
     assert [reason for _, reason in refused] == [f"shard {FIRST.shard_id} has changed in version 4"]
 
 
 def test_of_two_changes_of_one_shard_the_first_counts():
-    cluster_map, refused = amend(CLUSTER_MAP, [enter(CLUSTER_MAP, 3), enter(CLUSTER_MAP, 0)])
+    cluster_map, refused = apply_changes(CLUSTER_MAP, [enter(CLUSTER_MAP, 3), enter(CLUSTER_MAP, 0)])
     assert cluster_map.shards[0].primary_id == node_id(3)
     assert len(refused) == 1
 
 
 def test_an_owner_that_is_entered_anew_has_a_new_entry_and_its_old_epoch():
-    once, _ = amend(CLUSTER_MAP, [enter(CLUSTER_MAP, 0)])
-    twice, _ = amend(once, [enter(once, 0)])
+    once, _ = apply_changes(CLUSTER_MAP, [enter(CLUSTER_MAP, 0)])
+    twice, _ = apply_changes(once, [enter(once, 0)])
     assert twice.shards[0].entry_version == once.shards[0].entry_version + 1
     assert twice.shards[0].config_epoch == once.shards[0].config_epoch
 
@@ -101,11 +101,11 @@ def test_an_owner_that_is_entered_anew_has_a_new_entry_and_its_old_epoch():
             ChangeInSyncSet(shard_id=FIRST.shard_id, entry_version=1, in_sync_set=(run_of(4),)),
             "no member of shard",
         ),
-        (SetHostOut(host_id="f" * 40, is_out=True), "not part"),
-        (SetHostOut(host_id=HOST_ID, is_out=False), "in already"),
+        (SetHostFenced(host_id="f" * 40, is_fenced=True), "not part"),
+        (SetHostFenced(host_id=HOST_ID, is_fenced=False), "in already"),
         (AddHost(host=HostRecord(host_id=HOST_ID)), "already"),
-        (ChangeVoter(host_id=HOST_ID, votes=True), "votes already"),
-        (ChangeVoter(host_id=HOST_ID, votes=False), "1 to 5 voters"),
+        (ChangeVoter(host_id=HOST_ID, is_voter=True), "votes already"),
+        (ChangeVoter(host_id=HOST_ID, is_voter=False), "1 to 5 voters"),
         (
             ChangeMemberAddress(member=attrs.evolve(CLUSTER_MAP.members[0], node_id="f" * 40)),
             "no such member",
@@ -113,22 +113,22 @@ def test_an_owner_that_is_entered_anew_has_a_new_entry_and_its_old_epoch():
     ],
 )
 def test_a_change_that_does_not_fit_is_refused_with_its_reason(change, reason):
-    same, refused = amend(CLUSTER_MAP, [change])
+    same, refused = apply_changes(CLUSTER_MAP, [change])
     assert same is CLUSTER_MAP
     assert reason in refused[0][1]
 
 
 def test_voters_change_one_at_a_time():
     hosts = [HostRecord(host_id=letter * 40) for letter in "bc"]
-    cluster_map, refused = amend(CLUSTER_MAP, [AddHost(host=host) for host in hosts])
+    cluster_map, refused = apply_changes(CLUSTER_MAP, [AddHost(host=host) for host in hosts])
     assert not refused
-    changes = [ChangeVoter(host_id=host.host_id, votes=True) for host in hosts]
-    cluster_map, refused = amend(cluster_map, changes)
+    changes = [ChangeVoter(host_id=host.host_id, is_voter=True) for host in hosts]
+    cluster_map, refused = apply_changes(cluster_map, changes)
     assert cluster_map.voters == (HOST_ID, "b" * 40)
     assert refused[0][1] == "voters change one at a time"
     # A majority of the old and of the new is needed: here both, and both.
-    assert not cluster_map.has_majority({HOST_ID})
-    assert cluster_map.has_majority({HOST_ID, "b" * 40})
+    assert not cluster_map.has_quorum({HOST_ID})
+    assert cluster_map.has_quorum({HOST_ID, "b" * 40})
 
 
 def test_a_charter_with_two_owners_of_a_slot_cannot_be_made():

@@ -7,8 +7,8 @@ from unit.cluster.bus_clients import connect, next_of, running
 from unit.cluster.plans import planned_cluster_map
 
 from pycluster.bus.spec import BusSpec
-from pycluster.cluster.charter.amendment import amended, amendment_of
-from pycluster.cluster.charter.changes import AddHost, amend
+from pycluster.cluster.charter.amendment import apply_delta, compute_delta
+from pycluster.cluster.charter.changes import AddHost, apply_changes
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.charter.common_settings import CHARS_MAX
 from pycluster.cluster.charter.setting_changes import ChangeSettings
@@ -18,10 +18,10 @@ from pycluster.cluster.messages.local import (
     decode,
     encode,
 )
-from pycluster.cluster.messages.peers import Accept, Ballot, CharterNews, Promise
-from pycluster.cluster.messages.requests import RequestEnded
-from pycluster.cluster.messages.settings import ChangeCommon, FollowSettings, SettingsNews
-from pycluster.cluster.votes.memory import first_memory
+from pycluster.cluster.messages.peers import Accept, Ballot, CommittedMap, Promise
+from pycluster.cluster.messages.requests import RequestDone
+from pycluster.cluster.messages.settings import ChangeSettingsRequest, SettingsUpdate, WatchSettings
+from pycluster.cluster.votes.memory import initial_state
 from pycluster.cluster.votes.recovery import without_hosts
 
 CLUSTER_MAP = planned_cluster_map()
@@ -30,36 +30,36 @@ BALLOT = Ballot(number=1, host_id="a" * 40)
 
 def given(cluster_map: ClusterMap, **settings: str) -> ClusterMap:
     """The next version, with these settings."""
-    change = ChangeSettings(since=cluster_map.common.version, given=settings)
-    changed, refused = amend(cluster_map, [change])
+    change = ChangeSettings(since=cluster_map.settings.version, given=settings)
+    changed, refused = apply_changes(cluster_map, [change])
     assert not refused
     return changed
 
 
 def values(cluster_map: ClusterMap) -> dict[str, str]:
     """What the charter gives all nodes."""
-    return {each.name: each.value for each in cluster_map.common.entries}
+    return {each.name: each.value for each in cluster_map.settings.entries}
 
 
 def test_settings_are_kept_by_all_later_versions() -> None:
     first = given(CLUSTER_MAP, maxmemory="1gb", hz="20")
     second = given(first, hz="30")
     assert values(second) == {"hz": "30", "maxmemory": "1gb"}
-    assert [each.version for each in second.common.entries] == [second.version, first.version]
-    with_host, _ = amend(second, [AddHost(host=HostRecord(host_id="b" * 40))])
-    assert with_host.common == second.common
-    alone = without_hosts(first_memory(with_host, "a" * 40), {"b" * 40}).known
-    assert alone.common == second.common
+    assert [each.version for each in second.settings.entries] == [second.version, first.version]
+    with_host, _ = apply_changes(second, [AddHost(host=HostRecord(host_id="b" * 40))])
+    assert with_host.settings == second.settings
+    alone = without_hosts(initial_state(with_host, "a" * 40), {"b" * 40}).committed_map
+    assert alone.settings == second.settings
 
 
 def test_the_same_value_again_is_a_change() -> None:
     first = given(CLUSTER_MAP, hz="20")
-    assert given(first, hz="20").common.version > first.common.version
+    assert given(first, hz="20").settings.version > first.settings.version
 
 
 def test_who_has_not_seen_the_newest_settings_changes_none() -> None:
     late = ChangeSettings(since=0, given={"hz": "20"})
-    same, [(_, reason)] = amend(given(CLUSTER_MAP, hz="10"), [late])
+    same, [(_, reason)] = apply_changes(given(CLUSTER_MAP, hz="10"), [late])
     assert values(same) == {"hz": "10"}
     assert "somebody else" in reason
 
@@ -72,38 +72,41 @@ def test_who_has_not_seen_the_newest_settings_changes_none() -> None:
     ],
 )
 def test_a_change_that_does_not_fit_is_refused(change: ChangeSettings, reason: str) -> None:
-    same, refused = amend(CLUSTER_MAP, [change])
+    same, refused = apply_changes(CLUSTER_MAP, [change])
     assert same is CLUSTER_MAP
     assert reason in refused[0][1]
 
 
 def test_settings_that_are_taken_back_are_gone_and_their_version_stays() -> None:
     first = given(CLUSTER_MAP, hz="20", maxmemory="1gb")
-    change = ChangeSettings(since=first.common.version, taken_back=("hz", "maxmemory"))
-    second, _ = amend(first, [change])
-    assert (values(second), second.common.version) == ({}, second.version)
+    change = ChangeSettings(since=first.settings.version, taken_back=("hz", "maxmemory"))
+    second, _ = apply_changes(first, [change])
+    assert (values(second), second.settings.version) == ({}, second.version)
 
 
 def test_an_amendment_has_settings_only_if_they_changed() -> None:
     first = given(CLUSTER_MAP, hz="20")
-    news = amendment_of(CLUSTER_MAP, first)
-    assert news.common == first.common
-    assert amended(CLUSTER_MAP, news) == first
-    with_host, _ = amend(first, [AddHost(host=HostRecord(host_id="b" * 40))])
-    news = amendment_of(first, with_host)
-    assert news.common is None
-    assert amended(first, news) == with_host
+    news = compute_delta(CLUSTER_MAP, first)
+    assert news.settings == first.settings
+    assert apply_delta(CLUSTER_MAP, news) == first
+    with_host, _ = apply_changes(first, [AddHost(host=HostRecord(host_id="b" * 40))])
+    news = compute_delta(first, with_host)
+    assert news.settings is None
+    assert apply_delta(first, news) == with_host
 
 
 def test_a_host_that_drops_settings_notices_that_it_lacks_something() -> None:
     with_settings = given(CLUSTER_MAP, hz="20")
-    assert amended(CLUSTER_MAP, attrs.evolve(amendment_of(CLUSTER_MAP, with_settings), common=None)) is None
+    assert (
+        apply_delta(CLUSTER_MAP, attrs.evolve(compute_delta(CLUSTER_MAP, with_settings), settings=None))
+        is None
+    )
 
 
 def test_hosts_that_know_no_settings_pass_over_a_charter_that_has_some() -> None:
     for cluster_map, version in ((CLUSTER_MAP, 1), (given(CLUSTER_MAP, hz="20"), VERSION_WITH_SETTINGS)):
         for message in (
-            CharterNews(cluster_map=cluster_map),
+            CommittedMap(cluster_map=cluster_map),
             Accept(ballot=BALLOT, cluster_map=cluster_map),
             Promise(ballot=BALLOT, accepted_ballot=BALLOT, accepted=cluster_map),
         ):
@@ -115,14 +118,18 @@ async def test_the_bus_tells_the_supervisor_of_each_change(spec: BusSpec) -> Non
     async with running(spec):
         supervisor, asking = await connect(spec), await connect(spec)
         await supervisor.send(encode(BusStatusRequest(with_nodes=False)))
-        await supervisor.send(encode(FollowSettings(number=0)))
-        assert (await next_of(supervisor, SettingsNews)).common.entries == ()
+        await supervisor.send(encode(WatchSettings(request_id=0)))
+        assert (await next_of(supervisor, SettingsUpdate)).settings.entries == ()
         for value in ("20", "30"):
             with trio.fail_after(10):
                 await asking.send(
-                    encode(ChangeCommon(number=1, change=ChangeSettings(since=0, given={"hz": value})))
+                    encode(
+                        ChangeSettingsRequest(
+                            request_id=1, change=ChangeSettings(since=0, given={"hz": value})
+                        )
+                    )
                 )
-                problem = (await next_of(asking, RequestEnded)).problem
+                problem = (await next_of(asking, RequestDone)).problem
             assert ("somebody else" in problem) == (value == "30")
-        [setting] = (await next_of(supervisor, SettingsNews)).common.entries
+        [setting] = (await next_of(supervisor, SettingsUpdate)).settings.entries
         assert (setting.name, setting.value) == ("hz", "20")

@@ -4,36 +4,38 @@ import attrs
 import pytest
 from unit.cluster.plans import run_id, run_of
 
-from pycluster.cluster.copies import ReplicationPosition, counts
-from pycluster.cluster.messages.runs import IncarnationReport, RunData
+from pycluster.cluster.copies import ReplicationPosition, is_up_to_date
+from pycluster.cluster.messages.runs import IncarnationReport, ReplicationState
 
 
 def place(version: int, history: str, offset: int) -> ReplicationPosition:
-    return ReplicationPosition(version=version, history=history, offset=offset)
+    return ReplicationPosition(version=version, replication_id=history, offset=offset)
 
 
 def test_in_one_history_the_offset_decides() -> None:
     late_to_hear = place(3, "a", 200)
-    assert late_to_hear.has_more_than(place(5, "a", 100))
-    assert not place(5, "a", 100).has_more_than(late_to_hear)
+    assert late_to_hear.is_ahead_of(place(5, "a", 100))
+    assert not place(5, "a", 100).is_ahead_of(late_to_hear)
 
 
 def test_a_later_owner_has_more_than_an_earlier_one_however_much_that_wrote() -> None:
     emptied = place(7, "b", 10)
-    assert emptied.has_more_than(place(5, "a", 1_000_000))
-    assert not place(5, "a", 1_000_000).has_more_than(emptied)
+    assert emptied.is_ahead_of(place(5, "a", 1_000_000))
+    assert not place(5, "a", 1_000_000).is_ahead_of(emptied)
 
 
 def test_equal_places_have_no_more_than_each_other() -> None:
-    assert not place(5, "a", 7).has_more_than(place(5, "a", 7))
+    assert not place(5, "a", 7).is_ahead_of(place(5, "a", 7))
 
 
 def replica(**data: object) -> IncarnationReport:
-    return IncarnationReport(incarnation=run_of(1), is_connected=True, data=RunData(**data))  # type: ignore[arg-type]
+    return IncarnationReport(incarnation=run_of(1), is_connected=True, data=ReplicationState(**data))  # type: ignore[arg-type]
 
 
 def owner(counting: tuple[str, ...] | None) -> IncarnationReport:
-    return IncarnationReport(incarnation=run_of(0), is_connected=True, data=RunData(counting=counting))
+    return IncarnationReport(
+        incarnation=run_of(0), is_connected=True, data=ReplicationState(up_to_date_replicas=counting)
+    )
 
 
 @pytest.mark.parametrize(
@@ -42,13 +44,13 @@ def owner(counting: tuple[str, ...] | None) -> IncarnationReport:
     ids=["gets on", "does not get on", "earlier release", "away"],
 )
 def test_a_copy_counts_that_follows_the_owner_and_gets_on(said_by_owner, is_copy) -> None:
-    assert counts(replica(follows=run_id(0)), run_of(0), said_by_owner) is is_copy
-    assert not counts(replica(), run_of(0), said_by_owner)
-    assert not counts(replica(follows=run_id(2)), run_of(0), said_by_owner)
+    assert is_up_to_date(replica(upstream_run_id=run_id(0)), run_of(0), said_by_owner) is is_copy
+    assert not is_up_to_date(replica(), run_of(0), said_by_owner)
+    assert not is_up_to_date(replica(upstream_run_id=run_id(2)), run_of(0), said_by_owner)
 
 
 def test_nobody_has_a_copy_of_what_nobody_owns_or_of_what_is_away() -> None:
-    following = replica(follows=run_id(0))
-    assert not counts(following, None, owner(None))
-    assert not counts(attrs.evolve(following, is_connected=False), run_of(0), owner(None))
-    assert not counts(None, run_of(0), owner(None))
+    following = replica(upstream_run_id=run_id(0))
+    assert not is_up_to_date(following, None, owner(None))
+    assert not is_up_to_date(attrs.evolve(following, is_connected=False), run_of(0), owner(None))
+    assert not is_up_to_date(None, run_of(0), owner(None))

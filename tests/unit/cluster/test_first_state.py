@@ -4,10 +4,10 @@ import attrs
 import pytest
 from unit.cluster.plans import CLUSTER_ID, HOST_ID, node_id, plan, planned_view, run_id, shard_ids
 
-from pycluster.cluster.care.charter_view import view_of
+from pycluster.cluster.care.charter_view import build_view
 from pycluster.cluster.plan import PlanError, PlannedNode
 from pycluster.cluster.view import Role
-from pycluster.cluster.votes.memory import Memory, initial_cluster_map
+from pycluster.cluster.votes.memory import PersistentState, initial_cluster_map
 from pycluster.files.first_state import (
     STATE_NAME,
     NothingKnownError,
@@ -36,8 +36,8 @@ def promoted_view():
 def cluster_map_in(directory):
     """What the state says."""
     memory = load(directory / STATE_NAME)[1]
-    assert isinstance(memory, Memory)
-    return memory.known
+    assert isinstance(memory, PersistentState)
+    return memory.committed_map
 
 
 def test_a_lost_state_is_made_from_the_newest_view_that_a_node_has(tmp_path):
@@ -52,7 +52,7 @@ def test_a_lost_state_is_made_from_the_newest_view_that_a_node_has(tmp_path):
     shard = cluster_map_in(tmp_path).shard_of(node_id(0))
     assert (shard.primary_id, shard.config_epoch) == (node_id(3), 9)
     # Whose copy was whole is not known, so all have to show what they hold.
-    assert (shard.leader, [run.node_id for run in shard.in_sync_set]) == (None, [node_id(0)])
+    assert (shard.primary, [run.node_id for run in shard.in_sync_set]) == (None, [node_id(0)])
 
 
 def test_views_of_other_clusters_and_damaged_ones_are_no_help(tmp_path):
@@ -117,7 +117,7 @@ def test_a_new_cluster_deals_its_slots_to_the_others(tmp_path):
 
 def test_a_state_that_is_rebuilt_knows_the_plain_port(tmp_path):
     cluster_map = initial_cluster_map(CLUSTER_ID, (*plan(), *behind_port(6)), HOST_ID, new_id=shard_ids())
-    save_view(tmp_path, view_of(cluster_map, {}, version=1))
+    save_view(tmp_path, build_view(cluster_map, {}, version=1))
     rebuild_state(tmp_path, CLUSTER_ID, dict.fromkeys(map(node_id, range(8)), tmp_path))
     shard = cluster_map_in(tmp_path).shard_of(node_id(7))
     assert (shard.primary_id, shard.plain_port, shard.slots) == (node_id(6), 6379, ())

@@ -2,10 +2,10 @@ import random
 
 import pytest
 
-from pycluster.cluster.care.gossip import COMPARE_MS, Gossip
+from pycluster.cluster.care.gossip import ANTI_ENTROPY_INTERVAL_MS, Gossip
 from pycluster.cluster.care.health import NodeHealth
 from pycluster.cluster.charter.charter import Incarnation
-from pycluster.cluster.messages.peers import News, NewsDigest, NewsVersions
+from pycluster.cluster.messages.peers import GossipDigest, GossipUpdate, GossipVersionVector
 from pycluster.cluster.view import Health
 from pycluster.cluster.votes.outbox import Outbox
 
@@ -26,7 +26,7 @@ class Member:
 
     def take(self, now_ms):
         self.gossip.handle_time(self.nodes, [each for each in HOSTS if each != self.host_id], now_ms=now_ms)
-        return self.outbox.take_free()
+        return self.outbox.take_ready()
 
     def knows(self, other):
         """The health that this host knows of another one's node, and its run; None if nothing."""
@@ -45,12 +45,12 @@ def exchange(members, now_ms, *, is_lost=lambda message: False):
             if receiver is None or is_lost(envelope.message):
                 continue
             match envelope.message:
-                case News() as news:
-                    receiver.gossip.handle_news(sender, news)
-                case NewsDigest() as digest:
+                case GossipUpdate() as news:
+                    receiver.gossip.handle_update(sender, news)
+                case GossipDigest() as digest:
                     receiver.gossip.handle_digest(sender, digest)
                 case versions:
-                    receiver.gossip.handle_versions(sender, versions)
+                    receiver.gossip.handle_version_vector(sender, versions)
         assert count < 100
     return count
 
@@ -66,21 +66,21 @@ def test_a_change_reaches_everybody_at_once():
 def test_nothing_is_told_again_where_nothing_changes():
     members = [Member(host_id) for host_id in HOSTS]
     exchange(members, 0)
-    assert exchange(members, COMPARE_MS - 1) == 0
-    sent = [each for member in members for each in member.take(COMPARE_MS)]
+    assert exchange(members, ANTI_ENTROPY_INTERVAL_MS - 1) == 0
+    sent = [each for member in members for each in member.take(ANTI_ENTROPY_INTERVAL_MS)]
     assert len(sent) == 3
-    assert all(isinstance(each.message, NewsDigest) for each in sent)
-    assert all(isinstance(each.otherwise, NewsVersions) for each in sent)
+    assert all(isinstance(each.message, GossipDigest) for each in sent)
+    assert all(isinstance(each.fallback, GossipVersionVector) for each in sent)
 
 
 def test_what_was_lost_is_found_by_comparing():
     members = [Member(host_id) for host_id in HOSTS]
     exchange(members, 0)
     members[0].begin("a")
-    exchange(members, 1, is_lost=lambda message: isinstance(message, News))
+    exchange(members, 1, is_lost=lambda message: isinstance(message, GossipUpdate))
     assert members[1].knows(members[0]) == (Health.LOADING, None)
     for round_number in range(1, 6):
-        exchange(members, round_number * COMPARE_MS)
+        exchange(members, round_number * ANTI_ENTROPY_INTERVAL_MS)
     assert [each.knows(members[0]) for each in members[1:]] == [(Health.ONLINE, "a" * 40)] * 2
 
 
@@ -89,7 +89,7 @@ def test_a_change_after_one_that_got_lost_brings_both():
     exchange([sender, receiver], 0)
     sender.begin("a")
     sender.take(1)
-    sender.nodes.handle_ended(Incarnation(node_id=sender.node_id, run_id="a" * 40), unix_ms=6)
+    sender.nodes.handle_exited(Incarnation(node_id=sender.node_id, run_id="a" * 40), unix_ms=6)
     exchange([sender, receiver], 2)
     assert receiver.knows(sender) == (Health.FAIL, None)
 
@@ -100,7 +100,7 @@ def test_a_host_with_an_older_memory_is_believed_again():
     restored = Member(HOSTS[0], incarnation=2)
     restored.begin("b")
     for round_number in range(1, 6):
-        exchange([restored, *others], round_number * COMPARE_MS)
+        exchange([restored, *others], round_number * ANTI_ENTROPY_INTERVAL_MS)
     assert [each.knows(restored) for each in others] == [(Health.ONLINE, "b" * 40)] * 2
 
 
@@ -112,12 +112,12 @@ def test_a_host_that_was_restored_and_has_begun_as_often_as_before_is_believed(b
     restored = Member(HOSTS[0], began_ms=began_ms)
     restored.begin("b")
     for round_number in range(1, 6):
-        exchange([restored, *others], round_number * COMPARE_MS)
+        exchange([restored, *others], round_number * ANTI_ENTROPY_INTERVAL_MS)
     assert [each.knows(restored) for each in others] == [(Health.ONLINE, "b" * 40)] * 2
 
 
 def test_news_of_a_host_that_is_no_member_are_dropped():
     member = Member(HOSTS[0])
     member.take(0)
-    member.gossip.handle_news(HOSTS[1], News(host_id="f" * 40, since=0, number=9, nodes=()))
+    member.gossip.handle_update(HOSTS[1], GossipUpdate(host_id="f" * 40, since_seq=0, seq=9, nodes=()))
     assert set(member.gossip._known) == {HOSTS[0]}

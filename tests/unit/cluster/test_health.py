@@ -4,7 +4,7 @@ import pytest
 from unit.cluster.plans import node_id, run_of
 
 from pycluster.cluster.care.health import EXITED_INCARNATIONS_MAX, HelloRefusedError, NodeHealth
-from pycluster.cluster.messages.runs import RunData
+from pycluster.cluster.messages.runs import ReplicationState
 from pycluster.cluster.view import Health, LinkState
 
 TIMEOUT_MS = 2_000
@@ -16,7 +16,7 @@ def new_health() -> NodeHealth:
 
 
 def health(nodes: NodeHealth, index: int) -> Health:
-    return nodes.lives[node_id(index)].health
+    return nodes.node_states[node_id(index)].health
 
 
 def look_for(nodes: NodeHealth, awake: set[str], *, since_ms: int, until_ms: int) -> list[object]:
@@ -24,7 +24,7 @@ def look_for(nodes: NodeHealth, awake: set[str], *, since_ms: int, until_ms: int
     return [
         run
         for now_ms in range(since_ms, until_ms, LOOK_MS)
-        for run in nodes.look(awake, now_ms=now_ms, unix_ms=now_ms)
+        for run in nodes.check(awake, now_ms=now_ms, unix_ms=now_ms)
     ]
 
 
@@ -32,7 +32,7 @@ def test_a_member_is_loading_until_it_says_hello():
     nodes = new_health()
     assert health(nodes, 0) is Health.LOADING
     nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=77)
-    life = nodes.lives[node_id(0)]
+    life = nodes.node_states[node_id(0)]
     assert (life.health, life.link, life.incarnation, life.changed_unix_ms) == (
         Health.ONLINE,
         LinkState.CONNECTED,
@@ -49,7 +49,7 @@ def test_a_strangers_hello_is_refused():
 def test_an_end_is_a_failure_at_once_and_a_new_run_heals_it():
     nodes = new_health()
     nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
-    nodes.handle_ended(run_of(1), unix_ms=5)
+    nodes.handle_exited(run_of(1), unix_ms=5)
     assert health(nodes, 1) is Health.FAIL
     nodes.handle_started(run_of(1, 2), 2, unix_ms=6)
     assert health(nodes, 1) is Health.FAIL
@@ -59,17 +59,17 @@ def test_an_end_is_a_failure_at_once_and_a_new_run_heals_it():
 
 def test_a_run_that_another_bus_knew_is_over_when_the_next_one_has_begun_and_ended():
     nodes = new_health()
-    assert not nodes.is_over(run_of(1))
+    assert not nodes.has_exited(run_of(1))
     nodes.handle_started(run_of(1, 2), 2, unix_ms=0)
-    assert (nodes.is_over(run_of(1)), nodes.is_over(run_of(1, 2))) == (True, False)
-    nodes.handle_ended(run_of(1, 2), unix_ms=5)
-    assert (nodes.is_over(run_of(1)), nodes.is_over(run_of(1, 2))) == (True, True)
-    assert not nodes.is_over(run_of(0))
+    assert (nodes.has_exited(run_of(1)), nodes.has_exited(run_of(1, 2))) == (True, False)
+    nodes.handle_exited(run_of(1, 2), unix_ms=5)
+    assert (nodes.has_exited(run_of(1)), nodes.has_exited(run_of(1, 2))) == (True, True)
+    assert not nodes.has_exited(run_of(0))
 
 
 def test_a_run_that_ended_says_hello_in_vain():
     nodes = new_health()
-    nodes.handle_ended(run_of(1), unix_ms=0)
+    nodes.handle_exited(run_of(1), unix_ms=0)
     with pytest.raises(HelloRefusedError, match="over"):
         nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
 
@@ -78,9 +78,9 @@ def test_late_notices_of_an_earlier_run_do_not_touch_the_present_one():
     nodes = new_health()
     nodes.handle_hello(run_of(1, 2), 2, "127.0.0.1", 7000, unix_ms=0)
     nodes.handle_started(run_of(1), 1, unix_ms=0)
-    nodes.handle_ended(run_of(1), unix_ms=0)
+    nodes.handle_exited(run_of(1), unix_ms=0)
     nodes.handle_link_lost(run_of(1), unix_ms=0)
-    assert nodes.lives[node_id(1)].link is LinkState.CONNECTED
+    assert nodes.node_states[node_id(1)].link is LinkState.CONNECTED
     assert health(nodes, 1) is Health.ONLINE
 
 
@@ -88,7 +88,7 @@ def test_a_hello_ends_the_run_before_it():
     nodes = new_health()
     nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
     nodes.handle_hello(run_of(1, 2), 2, "127.0.0.1", 7000, unix_ms=0)
-    assert nodes.is_over(run_of(1))
+    assert nodes.has_exited(run_of(1))
     with pytest.raises(HelloRefusedError, match="over"):
         nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
 
@@ -114,7 +114,7 @@ def test_a_node_that_goes_on_in_time_is_not_suspected():
 def test_who_looks_an_hour_late_accuses_nobody():
     nodes = new_health()
     nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
-    assert nodes.look(set(), now_ms=3_600_000, unix_ms=0) == []
+    assert nodes.check(set(), now_ms=3_600_000, unix_ms=0) == []
     assert health(nodes, 1) is Health.ONLINE
 
 
@@ -130,8 +130,8 @@ def test_a_member_without_a_connection_is_suspected_and_left_alone_while_its_pro
 def test_what_a_run_said_is_forgotten_with_its_connection():
     nodes = new_health()
     nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
-    nodes.handle_data(run_of(0), RunData(offset=5))
-    assert [report.data for report in nodes.reports()] == [RunData(offset=5)]
+    nodes.handle_data(run_of(0), ReplicationState(offset=5))
+    assert [report.data for report in nodes.reports()] == [ReplicationState(offset=5)]
     nodes.handle_link_lost(run_of(0), unix_ms=0)
     assert [(report.is_connected, report.data) for report in nodes.reports()] == [(False, None)]
 
@@ -139,7 +139,7 @@ def test_what_a_run_said_is_forgotten_with_its_connection():
 def test_the_memory_of_ended_runs_is_bounded():
     nodes = new_health()
     for run in range(1, EXITED_INCARNATIONS_MAX + 10):
-        nodes.handle_ended(run_of(1, run), unix_ms=0)
+        nodes.handle_exited(run_of(1, run), unix_ms=0)
     with pytest.raises(HelloRefusedError):
         nodes.handle_hello(run_of(1, EXITED_INCARNATIONS_MAX + 9), 1, "127.0.0.1", 7000, unix_ms=0)
-    assert len(nodes.lives[node_id(1)].ended_runs) == EXITED_INCARNATIONS_MAX
+    assert len(nodes.node_states[node_id(1)].exited_run_ids) == EXITED_INCARNATIONS_MAX

@@ -37,7 +37,7 @@ def promoted():
     version = world.shard().entry_version
     world.end(0)
     world.now_ms += 5
-    world.say(3, seal=version, offset=12)
+    world.say(3, fence_version=version, offset=12)
     (change,) = world.host.take_primary_changes()
     return change, world.host.cluster_map
 
@@ -79,20 +79,20 @@ def test_a_cluster_that_was_stopped_as_a_whole_has_started():
     world.serve()
     again = OneHost(cluster_map=world.host.cluster_map)
     for index in range(6):
-        again.start(index, run=2, history="first", offset=10)
+        again.start(index, run=2, replication_id="first", offset=10)
     changes = again.host.take_primary_changes()
     assert len(changes) == 3
     for change in changes:
-        assert change.before is not None
+        assert change.old_primary is not None
         assert primary_change_reason(change, None, again.host.cluster_map) == "started"
-        other = attrs.evolve(change, before=attrs.evolve(change.before, node_id="f" * 40))
+        other = attrs.evolve(change, old_primary=attrs.evolve(change.old_primary, node_id="f" * 40))
         assert primary_change_reason(other, None, again.host.cluster_map) == "stopped"
 
 
 def test_an_owner_whose_host_is_silent_is_not_said_to_have_exited():
     change, cluster_map = promoted()
     assert primary_change_reason(change, None, cluster_map) == "exited"
-    silent = attrs.evolve(cluster_map, hosts=(attrs.evolve(cluster_map.hosts[0], is_out=True),))
+    silent = attrs.evolve(cluster_map, hosts=(attrs.evolve(cluster_map.hosts[0], is_fenced=True),))
     assert primary_change_reason(change, None, silent) == "not heard"
 
 

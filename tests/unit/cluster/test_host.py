@@ -6,15 +6,15 @@ from unit.cluster.one_host import TIMEOUT_MS, OneHost
 from unit.cluster.plans import node_id, planned_cluster_map, run_id, run_of
 
 from pycluster.cluster.care.caretaker import Controller
-from pycluster.cluster.care.handover import SWITCHOVER_TIMEOUT_MS, Outcome
+from pycluster.cluster.care.handover import SWITCHOVER_TIMEOUT_MS, SwitchoverOutcome
 from pycluster.cluster.care.health import HelloRefusedError
-from pycluster.cluster.care.replica_move import MOVE_MS, NO_OTHER_REPLICA, STILL_NEEDED
-from pycluster.cluster.care.spare_replicas import ALONE_MS
+from pycluster.cluster.care.replica_move import MOVE_TIMEOUT_MS, NO_OTHER_REPLICA, STILL_NEEDED
+from pycluster.cluster.care.spare_replicas import ORPHAN_TIMEOUT_MS
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.cluster.charter.member_changes import AddMember, RemoveShard
 from pycluster.cluster.messages.peers import LeaseRequest
 from pycluster.cluster.messages.runs import NodeDirective
-from pycluster.cluster.rules import Rules
+from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.slots import SlotRange
 
 
@@ -29,9 +29,9 @@ def test_a_new_shard_belongs_to_its_first_primarys_run_once_that_has_loaded():
     world = OneHost()
     world.host.nodes.handle_hello(run_of(0), 1, "", 7000, unix_ms=0)
     world.settle()
-    assert world.shard().leader is None
+    assert world.shard().primary is None
     world.say(0)
-    assert world.shard().leader == run_of(0)
+    assert world.shard().primary == run_of(0)
 
 
 def test_a_replica_counts_when_its_data_is_whole():
@@ -39,28 +39,28 @@ def test_a_replica_counts_when_its_data_is_whole():
     world.start(0)
     world.start(3)
     assert world.shard().in_sync_set == ()
-    world.say(3, follows=run_id(0))
+    world.say(3, upstream_run_id=run_id(0))
     assert world.shard().in_sync_set == (run_of(3),)
 
 
 def test_a_killed_primarys_replica_leads_after_it_has_shown_its_offset(world):
     version = world.shard().entry_version
     world.end(0)
-    assert world.shard().leader == run_of(0)
-    assert world.directives == [NodeDirective(incarnation=run_of(3), seal=version)]
-    world.say(3, seal=version, offset=12)
-    assert world.shard().leader == run_of(3)
+    assert world.shard().primary == run_of(0)
+    assert world.directives == [NodeDirective(incarnation=run_of(3), fence_version=version)]
+    world.say(3, fence_version=version, offset=12)
+    assert world.shard().primary == run_of(3)
     assert world.shard().config_epoch == world.host.cluster_map.version
-    assert world.memory.known.shard_of(node_id(0)).leader == run_of(3)
+    assert world.memory.committed_map.shard_of(node_id(0)).primary == run_of(3)
 
 
 def test_a_restarted_process_owns_nothing_after_its_replica_was_promoted(world):
     version = world.shard().entry_version
     world.end(0)
-    world.say(3, seal=version)
+    world.say(3, fence_version=version)
     world.start(0, run=2, keys_count=1_000, offset=99)
     world.pass_time(10_000)
-    assert world.shard().leader == run_of(3)
+    assert world.shard().primary == run_of(3)
 
 
 def test_without_a_copy_the_primarys_next_run_leads():
@@ -68,9 +68,9 @@ def test_without_a_copy_the_primarys_next_run_leads():
     world.start(0)
     world.end(0)
     world.pass_time(10_000)
-    assert world.shard().leader == run_of(0)
+    assert world.shard().primary == run_of(0)
     world.start(0, run=2)
-    assert world.shard().leader == run_of(0, 2)
+    assert world.shard().primary == run_of(0, 2)
 
 
 def test_a_replica_that_has_not_got_its_data_yet_does_not_lead():
@@ -86,18 +86,18 @@ def test_a_replica_that_has_not_got_its_data_yet_does_not_lead():
 def test_of_several_copies_the_freshest_leads(three_copies):
     three_copies.end(0)
     version = three_copies.shard().entry_version
-    three_copies.say(2, seal=version, offset=7)
-    three_copies.say(1, seal=version, offset=5)
-    assert three_copies.shard().leader == run_of(2)
+    three_copies.say(2, fence_version=version, offset=7)
+    three_copies.say(1, fence_version=version, offset=5)
+    assert three_copies.shard().primary == run_of(2)
     assert three_copies.shard().in_sync_set == (run_of(1),)
 
 
 def test_a_copy_that_is_late_is_not_waited_for_long_in_eventual_mode(three_copies):
     three_copies.end(0)
-    three_copies.say(1, seal=three_copies.shard().entry_version, offset=5)
-    assert three_copies.shard().leader == run_of(0)
+    three_copies.say(1, fence_version=three_copies.shard().entry_version, offset=5)
+    assert three_copies.shard().primary == run_of(0)
     three_copies.pass_time(50)
-    assert three_copies.shard().leader == run_of(1)
+    assert three_copies.shard().primary == run_of(1)
     # It may have more than the new owner: what it has is not a part of the shard's history any more.
     assert three_copies.shard().in_sync_set == ()
 
@@ -108,7 +108,7 @@ def three_copies():
     for index in range(3):
         world.start(index)
     for index in (1, 2):
-        world.say(index, follows=run_id(0))
+        world.say(index, upstream_run_id=run_id(0))
     world.pass_time(10_000)
     return world
 
@@ -117,43 +117,43 @@ def test_an_owner_that_dies_at_once_is_replaced_ever_later(world):
     """A command that kills its server must not reach every copy in a moment."""
     version = world.shard().entry_version
     world.end(0)
-    world.say(3, seal=version)
+    world.say(3, fence_version=version)
     world.start(0, run=2)
-    world.say(0, run=2, follows=run_id(3))
+    world.say(0, run=2, upstream_run_id=run_id(3))
     version = world.shard().entry_version
     world.end(3)
-    world.say(0, run=2, seal=version, offset=1)
+    world.say(0, run=2, fence_version=version, offset=1)
     world.pass_time(900)
-    assert world.shard().leader == run_of(3)
+    assert world.shard().primary == run_of(3)
     world.pass_time(200)
-    assert world.shard().leader == run_of(0, 2)
+    assert world.shard().primary == run_of(0, 2)
 
 
 def test_who_led_before_this_bus_began_is_replaced_at_once(world):
     again = OneHost(cluster_map=world.host.cluster_map)
     for index in range(6):
-        again.start(index, follows=run_id(index - 3) if index > 2 else None)
+        again.start(index, upstream_run_id=run_id(index - 3) if index > 2 else None)
     version = again.shard().entry_version
     again.end(0)
-    again.say(3, seal=version)
-    assert again.shard().leader == run_of(3)
+    again.say(3, fence_version=version)
+    assert again.shard().primary == run_of(3)
 
 
 def test_a_stopped_process_is_ended_before_its_replica_leads(world):
     version = world.shard().entry_version
     awake = {node_id(index) for index in range(6)}
-    world.host.look_at_nodes(awake, now_ms=world.now_ms, unix_ms=0)
+    world.host.check_nodes(awake, now_ms=world.now_ms, unix_ms=0)
     awake.remove(node_id(0))
     for _ in range(TIMEOUT_MS // 200):
         assert world.ended == []
         world.now_ms += 200
-        world.host.look_at_nodes(awake, now_ms=world.now_ms, unix_ms=0)
+        world.host.check_nodes(awake, now_ms=world.now_ms, unix_ms=0)
         world.settle()
     assert world.ended == [run_of(0)]
     assert world.directives == []
     world.end(0)
-    world.say(3, seal=version)
-    assert world.shard().leader == run_of(3)
+    world.say(3, fence_version=version)
+    assert world.shard().primary == run_of(3)
 
 
 def test_a_copy_counts_while_its_owner_hangs(world):
@@ -162,7 +162,7 @@ def test_a_copy_counts_while_its_owner_hangs(world):
     world.say(3)
     for _ in range(2 * TIMEOUT_MS // 200):
         world.now_ms += 200
-        world.host.look_at_nodes(awake, now_ms=world.now_ms, unix_ms=0)
+        world.host.check_nodes(awake, now_ms=world.now_ms, unix_ms=0)
         world.settle()
     assert world.shard().in_sync_set == (run_of(3),)
 
@@ -178,43 +178,43 @@ def test_in_acknowledged_mode_a_copy_that_may_have_more_is_waited_for():
     for index in range(3):
         world.start(index)
     for index in (1, 2):
-        world.say(index, follows=run_id(0))
+        world.say(index, upstream_run_id=run_id(0))
     world.confirm(0)
     assert world.shard().in_sync_set == (run_of(1), run_of(2))
     world.pass_time(10_000)
     world.end(0)
     version = world.shard().entry_version
-    world.say(1, seal=version, offset=5)
+    world.say(1, fence_version=version, offset=5)
     world.pass_time(60_000)
-    assert world.shard().leader == run_of(0)
-    world.say(2, seal=version, offset=7)
-    assert world.shard().leader == run_of(2)
+    assert world.shard().primary == run_of(0)
+    world.say(2, fence_version=version, offset=7)
+    assert world.shard().primary == run_of(2)
     # It lacks confirmed writes, so it doesn't count until it has them.
     assert world.shard().in_sync_set == ()
 
 
 def test_after_a_full_stop_the_one_with_the_most_of_the_history_leads(world):
     again = OneHost(cluster_map=world.host.cluster_map)
-    again.start(0, run=2, history="first", offset=10, keys_count=5)
-    assert again.shard().leader == run_of(0)
-    again.start(3, run=2, history="first", offset=12, keys_count=6)
-    assert again.shard().leader == run_of(3, 2)
+    again.start(0, run=2, replication_id="first", offset=10, keys_count=5)
+    assert again.shard().primary == run_of(0)
+    again.start(3, run=2, replication_id="first", offset=12, keys_count=6)
+    assert again.shard().primary == run_of(3, 2)
 
 
 def test_after_a_full_stop_who_is_missing_is_waited_for_until_the_node_timeout(world):
     again = OneHost(cluster_map=world.host.cluster_map)
-    again.start(0, run=2, history="first", offset=10, keys_count=5)
+    again.start(0, run=2, replication_id="first", offset=10, keys_count=5)
     again.pass_time(TIMEOUT_MS - 100)
-    assert again.shard().leader == run_of(0)
+    assert again.shard().primary == run_of(0)
     again.pass_time(200)
-    assert again.shard().leader == run_of(0, 2)
+    assert again.shard().primary == run_of(0, 2)
 
 
 def test_who_has_nothing_does_not_lead_while_somebody_has_something(world):
     again = OneHost(cluster_map=world.host.cluster_map)
     again.start(0, run=2)
-    again.start(3, run=2, history="first", offset=10, keys_count=5, written_unix_ms=1)
-    assert again.shard().leader == run_of(3, 2)
+    again.start(3, run=2, replication_id="first", offset=10, keys_count=5, written_unix_ms=1)
+    assert again.shard().primary == run_of(3, 2)
 
 
 def test_where_each_write_is_synced_the_old_owners_files_are_waited_for():
@@ -222,34 +222,36 @@ def test_where_each_write_is_synced_the_old_owners_files_are_waited_for():
     world.serve()
     version = world.shard().entry_version
     world.end(0)
-    world.say(3, seal=version, offset=10)
-    assert world.shard().leader == run_of(0)
+    world.say(3, fence_version=version, offset=10)
+    assert world.shard().primary == run_of(0)
     world.start(0, run=2, offset=11)
-    assert world.shard().leader == run_of(0, 2)
+    assert world.shard().primary == run_of(0, 2)
 
 
 def test_a_hand_over_loses_nothing(world):
     version = world.shard().entry_version
     switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.settle()
-    assert world.directives == [NodeDirective(incarnation=run_of(0), pause=version)]
-    world.say(0, pause=version, offset=20)
-    assert world.directives[1:] == [NodeDirective(incarnation=run_of(3), seal=version, reach=20)]
-    assert world.shard().leader == run_of(0)
-    world.say(3, seal=version, offset=20)
-    assert world.shard().leader == run_of(3)
+    assert world.directives == [NodeDirective(incarnation=run_of(0), pause_version=version)]
+    world.say(0, pause_version=version, offset=20)
+    assert world.directives[1:] == [
+        NodeDirective(incarnation=run_of(3), fence_version=version, until_offset=20)
+    ]
+    assert world.shard().primary == run_of(0)
+    world.say(3, fence_version=version, offset=20)
+    assert world.shard().primary == run_of(3)
     assert world.shard().in_sync_set == (run_of(0),)
-    assert switchover.outcome is Outcome.DONE
+    assert switchover.outcome is SwitchoverOutcome.DONE
 
 
 def test_a_hand_over_that_nobody_can_take_ends_with_the_old_owner_entered_anew(world):
     version = world.shard().entry_version
     switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.settle()
-    world.say(0, pause=version, offset=20)
+    world.say(0, pause_version=version, offset=20)
     world.pass_time(SWITCHOVER_TIMEOUT_MS)
-    assert switchover.outcome is Outcome.TOO_LATE
-    assert world.shard().leader == run_of(0)
+    assert switchover.outcome is SwitchoverOutcome.TIMED_OUT
+    assert world.shard().primary == run_of(0)
     assert world.shard().entry_version > version
 
 
@@ -261,17 +263,17 @@ def test_who_asks_for_a_hand_over_that_is_on_its_way_joins_it(world):
 
 def test_who_has_paused_for_a_coordinator_that_is_gone_goes_on(world):
     version = world.shard().entry_version
-    world.say(0, pause=version, offset=20)
-    assert world.shard().leader == run_of(0)
+    world.say(0, pause_version=version, offset=20)
+    assert world.shard().primary == run_of(0)
     assert world.shard().entry_version > version
 
 
 def test_a_restarted_bus_knows_who_owns_what(world):
     version = world.shard().entry_version
     world.end(0)
-    world.say(3, seal=version)
-    again = OneHost(cluster_map=world.memory.known)
-    assert again.shard().leader == run_of(3)
+    world.say(3, fence_version=version)
+    again = OneHost(cluster_map=world.memory.committed_map)
+    assert again.shard().primary == run_of(3)
 
 
 def test_a_copy_that_has_nothing_is_not_handed_anything(world):
@@ -279,19 +281,21 @@ def test_a_copy_that_has_nothing_is_not_handed_anything(world):
     world.host.nodes.handle_link_lost(run_of(3), unix_ms=0)
     world.settle()
     switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
-    assert switchover.outcome is Outcome.NO_REPLICA
-    assert (world.shard().leader, world.shard().entry_version) == (run_of(0), version)
+    assert switchover.outcome is SwitchoverOutcome.NO_REPLICA
+    assert (world.shard().primary, world.shard().entry_version) == (run_of(0), version)
     assert world.directives == []
 
 
 def test_writes_do_not_pause_for_a_copy_that_does_not_get_on(world):
-    world.say(0, counting=())
+    world.say(0, up_to_date_replicas=())
     switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.pass_time(1_000)
-    assert (switchover.outcome, world.directives) == (Outcome.NO_REPLICA, [])
+    assert (switchover.outcome, world.directives) == (SwitchoverOutcome.NO_REPLICA, [])
     switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
-    world.say(0, counting=(run_id(3),))
-    assert world.directives == [NodeDirective(incarnation=run_of(0), pause=world.shard().entry_version)]
+    world.say(0, up_to_date_replicas=(run_id(3),))
+    assert world.directives == [
+        NodeDirective(incarnation=run_of(0), pause_version=world.shard().entry_version)
+    ]
 
 
 def test_a_shard_without_an_owner_holds_up_no_hand_over_of_another(world):
@@ -299,18 +303,18 @@ def test_a_shard_without_an_owner_holds_up_no_hand_over_of_another(world):
     world.end(1)
     version = world.shard().entry_version
     switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
-    world.say(0, pause=version, offset=20)
-    world.say(3, seal=version, offset=20)
-    assert (switchover.outcome, world.shard().leader) == (Outcome.DONE, run_of(3))
+    world.say(0, pause_version=version, offset=20)
+    world.say(3, fence_version=version, offset=20)
+    assert (switchover.outcome, world.shard().primary) == (SwitchoverOutcome.DONE, run_of(3))
     assert world.host.waits == {world.shard(1).shard_id: "what the files of node-1, node-4 hold"}
 
 
 def test_what_a_run_says_that_is_over_changes_nothing(world):
     version = world.shard().entry_version
     world.end(0)
-    world.say(3, seal=version)
+    world.say(3, fence_version=version)
     cluster_map = world.host.cluster_map
-    world.say(0, seal=version, offset=1_000_000)
+    world.say(0, fence_version=version, offset=1_000_000)
     world.end(0)
     assert world.host.cluster_map is cluster_map
 
@@ -320,7 +324,7 @@ def test_a_clock_that_is_set_ends_nobody(world, unix_ms):
     cluster_map, awake = world.host.cluster_map, {node_id(index) for index in range(6)}
     for now_unix_ms in (1_700_000_000_000, unix_ms):
         world.now_ms += 200
-        world.host.look_at_nodes(awake, now_ms=world.now_ms, unix_ms=now_unix_ms)
+        world.host.check_nodes(awake, now_ms=world.now_ms, unix_ms=now_unix_ms)
         world.settle()
     assert (world.host.cluster_map, world.ended) == (cluster_map, [])
 
@@ -332,7 +336,7 @@ def test_a_replica_moves_to_another_shard_and_counts_there_when_it_has_that_data
     assert (move.has_moved, world.shard(3).shard_id) == (True, there)
     assert world.shard(0).in_sync_set == ()
     assert world.shard(3).in_sync_set == (run_of(4),)
-    world.say(3, follows=run_id(1), history="second")
+    world.say(3, upstream_run_id=run_id(1), replication_id="second")
     assert world.shard(1).in_sync_set == (run_of(3), run_of(4))
     assert world.host.cluster_map.members_by_shard[here][0].node_id == node_id(0)
 
@@ -349,24 +353,24 @@ def test_a_shard_without_a_copy_gets_one_from_a_shard_that_has_two():
     for index in range(6):
         world.start(index)
     for index in range(2, 6):
-        world.say(index, follows=run_id(index % 2))
+        world.say(index, upstream_run_id=run_id(index % 2))
     for index in (3, 5):
         world.end(index)
-    world.pass_time(ALONE_MS - 100)
+    world.pass_time(ORPHAN_TIMEOUT_MS - 100)
     assert world.shard(2).shard_id == world.shard(0).shard_id
     # Whoever comes back in time is waited for.
     world.start(3, run=2)
-    world.pass_time(ALONE_MS)
+    world.pass_time(ORPHAN_TIMEOUT_MS)
     assert world.shard(2).shard_id == world.shard(0).shard_id
     world.end(3, run=2)
-    world.pass_time(ALONE_MS + 100)
+    world.pass_time(ORPHAN_TIMEOUT_MS + 100)
     assert world.shard(2).shard_id == world.shard(1).shard_id
     assert world.shard(4).shard_id == world.shard(0).shard_id
 
 
 def test_no_shard_gives_its_only_copy_away(world):
     world.end(3)
-    world.pass_time(10 * ALONE_MS)
+    world.pass_time(10 * ORPHAN_TIMEOUT_MS)
     assert world.shard(4).shard_id == world.shard(1).shard_id
     assert world.shard(0).shard_id != world.shard(1).shard_id
 
@@ -376,7 +380,7 @@ def test_a_replica_that_confirms_writes_stays_until_the_others_can_do_without_it
     for index in range(6):
         world.start(index)
     for index in range(2, 6):
-        world.say(index, follows=run_id(index % 2))
+        world.say(index, upstream_run_id=run_id(index % 2))
     world.confirm(0)
     world.confirm(1)
     world.pass_time(10_000)
@@ -384,23 +388,23 @@ def test_a_replica_that_confirms_writes_stays_until_the_others_can_do_without_it
     move = world.host.begin_move(node_id(2), world.shard(1).shard_id, now_ms=world.now_ms)
     assert move is not None
     world.settle()
-    assert world.directives[0] == NodeDirective(incarnation=run_of(0), copies=(run_id(4),))
-    assert not move.is_over
+    assert world.directives[0] == NodeDirective(incarnation=run_of(0), proposed_in_sync_set=(run_id(4),))
+    assert not move.is_done
     world.say(0, copies=(run_id(4),))
     assert (move.has_moved, world.shard(0).in_sync_set) == (True, (run_of(4),))
     # The last one is needed.
     move = world.host.begin_move(node_id(4), world.shard(1).shard_id, now_ms=world.now_ms)
     assert move is not None
-    world.pass_time(MOVE_MS)
+    world.pass_time(MOVE_TIMEOUT_MS)
     assert (move.problem, world.shard(0).in_sync_set) == (STILL_NEEDED, (run_of(4),))
 
 
 def test_a_copy_that_joins_a_new_owner_counts_when_it_has_what_was_confirmed_before():
     world = OneHost(copies=1)
     world.start(0)
-    world.start(3, follows=run_id(0))
+    world.start(3, upstream_run_id=run_id(0))
     assert world.shard().in_sync_set == ()
-    assert world.directives[-1] == NodeDirective(incarnation=run_of(0), copies=(run_id(3),))
+    assert world.directives[-1] == NodeDirective(incarnation=run_of(0), proposed_in_sync_set=(run_id(3),))
     world.confirm(0)
     assert world.shard().in_sync_set == (run_of(3),)
 
@@ -413,24 +417,24 @@ def test_a_node_that_joins_leads_its_new_shard_and_one_that_has_left_is_refused(
     world.host.propose(AddMember(member=joined), now_ms=world.now_ms)
     world.settle()
     world.start(6)
-    assert (world.shard(6).leader, world.shard(6).slots) == (run_of(6), ())
+    assert (world.shard(6).primary, world.shard(6).slots) == (run_of(6), ())
     world.host.propose(RemoveShard(shard_id="5" * 40), now_ms=world.now_ms)
     world.settle()
-    assert world.host.nodes.lives.keys() == {node_id(index) for index in range(6)}
+    assert world.host.nodes.node_states.keys() == {node_id(index) for index in range(6)}
     with pytest.raises(HelloRefusedError):
         world.start(6)
 
 
 def test_whoever_waits_for_a_coordinator_that_is_replaced_hears_of_it():
-    controller = Controller(Rules(node_timeout_ms=TIMEOUT_MS))
+    controller = Controller(FailoverRules(node_timeout_ms=TIMEOUT_MS))
     cluster_map = planned_cluster_map()
     controller.handle_cluster_map(cluster_map)
     first, second, _ = (shard.shard_id for shard in cluster_map.shards)
     switchover = controller.begin_handover(first, None, now_ms=0)
     move = controller.begin_move(node_id(4), first, now_ms=0)
     migration = controller.begin_migration(first, second, (SlotRange(1, 1),), now_ms=0)
-    controller.give_up()
-    assert switchover.outcome is Outcome.REPLACED
+    controller.abort_requests()
+    assert switchover.outcome is SwitchoverOutcome.REPLACED
     assert move.problem == migration.problem == "another host makes the changes now"
 
 
@@ -439,10 +443,10 @@ def test_a_coordinator_knows_which_hosts_have_yet_to_hear_of_its_last_change():
     cluster_map = planned_cluster_map()
     world = OneHost(cluster_map=attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other)))
     host = world.host
-    assert host.leads
-    assert host.uninformed == (other,)
+    assert host.is_coordinator
+    assert host.outdated_hosts == (other,)
     host.handle_message(other.host_id, LeaseRequest(round=1, version=host.cluster_map.version), now_ms=0)
-    assert not host.uninformed
+    assert not host.outdated_hosts
 
 
 def test_a_replica_moves_to_another_shard_though_it_is_away(world):
@@ -457,12 +461,12 @@ def test_a_whole_replica_stays_while_the_only_other_one_still_gets_its_data():
     world = OneHost(cluster_map=planned_cluster_map(3, 2))
     for index in range(3):
         world.start(index)
-    world.say(1, follows=run_id(0))
+    world.say(1, upstream_run_id=run_id(0))
     move = world.host.begin_move(node_id(1), None, now_ms=world.now_ms)
-    world.pass_time(MOVE_MS)
+    world.pass_time(MOVE_TIMEOUT_MS)
     assert move is not None
     assert (move.problem, world.shard().in_sync_set) == (NO_OTHER_REPLICA, (run_of(1),))
-    world.say(2, follows=run_id(0))
+    world.say(2, upstream_run_id=run_id(0))
     move = world.host.begin_move(node_id(1), None, now_ms=world.now_ms)
     world.settle()
     assert move is not None

@@ -31,7 +31,7 @@ def hang(world: OneHost, *indexes: int, for_ms: int = 2 * TIMEOUT_MS) -> None:
     awake = {node_id(index) for index in range(6) if index not in indexes}
     for _ in range(for_ms // LOOK_MS):
         world.pass_time(LOOK_MS)
-        world.host.look_at_nodes(awake, now_ms=world.now_ms, unix_ms=0)
+        world.host.check_nodes(awake, now_ms=world.now_ms, unix_ms=0)
         world.settle()
 
 
@@ -74,7 +74,7 @@ def test_an_owner_stays_spared_when_its_copy_is_killed(world: OneHost) -> None:
 
 def test_an_owner_stays_spared_when_a_copy_goes_on_that_does_not_count() -> None:
     world = serving(OneHost())
-    world.say(OWNER, counting=())
+    world.say(OWNER, up_to_date_replicas=())
     hang(world, OWNER, COPY)
     hang(world, OWNER)
     assert world.ended == []
@@ -88,18 +88,18 @@ def test_the_next_run_of_a_dead_owner_waits_for_the_copy_that_hangs(world: OneHo
     assert world.ended == []
     assert world.host.waits[world.shard().shard_id].startswith("node-3, which hangs")
     hang(world, for_ms=LOOK_MS)
-    world.say(COPY, seal=version, history="first", offset=10)
-    assert world.shard().leader == run_of(COPY)
+    world.say(COPY, fence_version=version, replication_id="first", offset=10)
+    assert world.shard().primary == run_of(COPY)
 
 
 def test_the_files_of_a_copy_that_was_given_up_are_compared_too(world: OneHost) -> None:
     world.end(OWNER)
-    world.start(OWNER, 2, history="first", offset=1)
+    world.start(OWNER, 2, replication_id="first", offset=1)
     hang(world, COPY, for_ms=REPLICA_SPARE_TIMEOUTS * TIMEOUT_MS)
     assert world.ended == [run_of(COPY)]
     world.end(COPY)
-    world.start(COPY, 2, history="first", offset=5)
-    assert world.shard().leader == run_of(COPY, 2)
+    world.start(COPY, 2, replication_id="first", offset=5)
+    assert world.shard().primary == run_of(COPY, 2)
 
 
 def test_an_owner_without_a_copy_is_ended_after_the_node_timeout(world: OneHost) -> None:

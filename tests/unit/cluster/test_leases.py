@@ -4,10 +4,10 @@ import attrs
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
 from pycluster.cluster.care.host_health import HostHealth
-from pycluster.cluster.charter.changes import AddHost, SetHostOut, amend
+from pycluster.cluster.charter.changes import AddHost, SetHostFenced, apply_changes
 from pycluster.cluster.charter.charter import HostRecord
-from pycluster.cluster.messages.peers import Ballot, LeaseAnswer, LeaseRequest
-from pycluster.cluster.votes.leases import LEASE_MS, PROMISE_MS, LeaseGiver, LeaseHolder
+from pycluster.cluster.messages.peers import Ballot, LeaseReply, LeaseRequest
+from pycluster.cluster.votes.leases import GRANT_MS, LEASE_MS, LeaseGrantor, LeaseHolder
 from pycluster.cluster.votes.outbox import Outbox
 
 OTHER = "b" * 40
@@ -15,7 +15,7 @@ BALLOT = Ballot(number=1, host_id=HOST_ID)
 
 
 def two_hosts():
-    cluster_map, refused = amend(planned_cluster_map(), [AddHost(host=HostRecord(host_id=OTHER))])
+    cluster_map, refused = apply_changes(planned_cluster_map(), [AddHost(host=HostRecord(host_id=OTHER))])
     assert not refused
     return cluster_map
 
@@ -29,44 +29,44 @@ def test_a_lease_is_counted_from_before_the_question_left():
     cluster_map = two_hosts()
     holder = LeaseHolder(OTHER, Outbox(), now_ms=0)
     holder.handle_time(cluster_map, BALLOT, now_ms=0)
-    holder.handle_answer(HOST_ID, LeaseAnswer(round=1, is_granted=True, voters_version=0), cluster_map)
+    holder.handle_reply(HOST_ID, LeaseReply(round=1, is_granted=True, voters_version=0), cluster_map)
     assert holder.until_ms(cluster_map, cluster_map) == LEASE_MS
 
 
 def test_a_host_that_does_not_hear_the_answers_is_silent():
-    cluster_map, giver = two_hosts(), LeaseGiver(Outbox(), now_ms=0)
+    cluster_map, giver = two_hosts(), LeaseGrantor(Outbox(), now_ms=0)
     for now_ms in range(0, 3_000, 250):
-        ask(giver, cluster_map, now_ms, is_answered=now_ms < 500)
+        ask(giver, cluster_map, now_ms, got_recent_reply=now_ms < 500)
     report = giver.report(cluster_map, node_timeout_ms=2_000, now_ms=3_000)
-    assert OTHER in report.silent
+    assert OTHER in report.unreachable
 
 
 def test_a_new_voter_has_to_be_asked_before_it_calls_anybody_silent():
-    cluster_map, giver = two_hosts(), LeaseGiver(Outbox(), now_ms=0)
-    assert giver.report(cluster_map, node_timeout_ms=2_000, now_ms=1_000).silent == ()
+    cluster_map, giver = two_hosts(), LeaseGrantor(Outbox(), now_ms=0)
+    assert giver.report(cluster_map, node_timeout_ms=2_000, now_ms=1_000).unreachable == ()
     changed = attrs.evolve(cluster_map, voters_version=cluster_map.version)
-    assert giver.report(changed, node_timeout_ms=2_000, now_ms=9_000).silent == ()
-    assert OTHER in giver.report(changed, node_timeout_ms=2_000, now_ms=11_000).silent
+    assert giver.report(changed, node_timeout_ms=2_000, now_ms=9_000).unreachable == ()
+    assert OTHER in giver.report(changed, node_timeout_ms=2_000, now_ms=11_000).unreachable
 
 
 def test_a_host_that_is_out_stays_so_until_a_majority_hears_it():
-    cluster_map = attrs.evolve(two_hosts(), voters=(HOST_ID, OTHER), voters_before=(HOST_ID, OTHER))
-    out, _ = amend(cluster_map, [SetHostOut(host_id=OTHER, is_out=True)])
-    health, givers = HostHealth(), {voter: LeaseGiver(Outbox(), now_ms=0) for voter in out.voters}
-    assert health.judge(out).changes == ()
+    cluster_map = attrs.evolve(two_hosts(), voters=(HOST_ID, OTHER), previous_voters=(HOST_ID, OTHER))
+    out, _ = apply_changes(cluster_map, [SetHostFenced(host_id=OTHER, is_fenced=True)])
+    health, givers = HostHealth(), {voter: LeaseGrantor(Outbox(), now_ms=0) for voter in out.voters}
+    assert health.verdict(out).changes == ()
     for now_ms, heard_by in ((100, []), (200, [HOST_ID]), (300, out.voters)):
         for voter, giver in givers.items():
             if voter in heard_by:
                 ask(giver, out, now_ms)
             health.handle_report(voter, giver.report(out, node_timeout_ms=2_000, now_ms=now_ms))
         is_in = len(heard_by) == len(givers)
-        assert health.judge(out).changes == (SetHostOut(host_id=OTHER, is_out=False),) * is_in
+        assert health.verdict(out).changes == (SetHostFenced(host_id=OTHER, is_fenced=False),) * is_in
 
 
 def test_a_host_is_over_only_when_what_was_promised_has_passed():
-    cluster_map, giver = two_hosts(), LeaseGiver(Outbox(), now_ms=0)
+    cluster_map, giver = two_hosts(), LeaseGrantor(Outbox(), now_ms=0)
     ask(giver, cluster_map, 5_000)
-    out, _ = amend(cluster_map, [SetHostOut(host_id=OTHER, is_out=True)])
+    out, _ = apply_changes(cluster_map, [SetHostFenced(host_id=OTHER, is_fenced=True)])
     ask(giver, out, 5_500)
-    assert giver.report(out, node_timeout_ms=2_000, now_ms=5_000 + PROMISE_MS - 1).over == ()
-    assert giver.report(out, node_timeout_ms=2_000, now_ms=5_000 + PROMISE_MS).over == (OTHER,)
+    assert giver.report(out, node_timeout_ms=2_000, now_ms=5_000 + GRANT_MS - 1).lease_expired == ()
+    assert giver.report(out, node_timeout_ms=2_000, now_ms=5_000 + GRANT_MS).lease_expired == (OTHER,)

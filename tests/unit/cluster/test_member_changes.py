@@ -4,7 +4,7 @@ import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_cluster_map, run_of
 
-from pycluster.cluster.charter.changes import ChangeInSyncSet, amend
+from pycluster.cluster.charter.changes import ChangeInSyncSet, apply_changes
 from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
 from pycluster.cluster.charter.member_changes import AddMember, RemoveMember, RemoveShard
 
@@ -22,14 +22,14 @@ def newcomer(index: int = 6, shard_id: str = NEW_SHARD) -> MemberRecord:
 
 def amended(cluster_map: ClusterMap, *changes: object) -> ClusterMap:
     """The charter with changes that fit."""
-    changed, refused = amend(cluster_map, changes)  # type: ignore[arg-type]
+    changed, refused = apply_changes(cluster_map, changes)  # type: ignore[arg-type]
     assert not refused
     return changed
 
 
 def refusal(cluster_map: ClusterMap, change: object) -> str:
     """Why a change does not fit."""
-    same, refused = amend(cluster_map, [change])  # type: ignore[list-item]
+    same, refused = apply_changes(cluster_map, [change])  # type: ignore[list-item]
     assert same is cluster_map
     return refused[0][1]
 

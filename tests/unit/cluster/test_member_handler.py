@@ -10,7 +10,7 @@ from unit.cluster.plans import CLUSTER_ID, node_id, plan
 
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.messages.local import TopologyUpdate, encode
-from pycluster.cluster.messages.members import AdmitNodes, MembersChanged, ReleaseNodes
+from pycluster.cluster.messages.members import AddNodesRequest, MembershipReply, RemoveNodesRequest
 from pycluster.cluster.plan import PlannedNode
 from pycluster.cluster.view import Role
 from pycluster.files.first_state import create_state
@@ -38,13 +38,13 @@ async def ask(spec: BusSpec, message: object) -> str:
     async with FrameStream(await trio.open_unix_socket(spec.directory / "bus.sock")) as frames:
         await frames.send(encode(message))
         answer = await receive(frames)
-    assert isinstance(answer, MembersChanged)
+    assert isinstance(answer, MembershipReply)
     return answer.problem
 
 
 async def test_others_hear_of_a_node_that_joins_and_of_its_end(spec: BusSpec) -> None:
     old, before = await join(spec, 0)
-    assert await ask(spec, AdmitNodes(nodes=NEWCOMERS)) == ""
+    assert await ask(spec, AddNodesRequest(nodes=NEWCOMERS)) == ""
     view = await next_view(old)
     while len(view.nodes) < 8:
         view = await next_view(old)
@@ -53,23 +53,27 @@ async def test_others_hear_of_a_node_that_joins_and_of_its_end(spec: BusSpec) ->
     assert (primary.role, primary.slots, replica.role) == (Role.PRIMARY, (), Role.REPLICA)
     assert view.primary_of(replica) == primary
     new, _ = await join(spec, 6)
-    assert await ask(spec, ReleaseNodes(nodes=(node_id(6), node_id(7)))) == ""
-    while not (update := await next_of(new, TopologyUpdate)).gone:
+    assert await ask(spec, RemoveNodesRequest(nodes=(node_id(6), node_id(7)))) == ""
+    while not (update := await next_of(new, TopologyUpdate)).removed:
         pass
-    assert set(update.gone) == {node_id(6), node_id(7)}
+    assert set(update.removed) == {node_id(6), node_id(7)}
     assert await receive(new) is None
 
 
 async def test_who_has_joined_or_left_already_is_passed_over(spec: BusSpec) -> None:
     for _ in range(2):
-        assert await ask(spec, AdmitNodes(nodes=NEWCOMERS)) == ""
+        assert await ask(spec, AddNodesRequest(nodes=NEWCOMERS)) == ""
     for _ in range(2):
-        assert await ask(spec, ReleaseNodes(nodes=(node_id(6), node_id(7)))) == ""
+        assert await ask(spec, RemoveNodesRequest(nodes=(node_id(6), node_id(7)))) == ""
 
 
 async def test_a_primary_with_slots_or_with_replicas_that_stay_remains(spec: BusSpec) -> None:
-    assert await ask(spec, ReleaseNodes(nodes=(node_id(0),))) == "node-3 would be left without a primary"
-    assert (await ask(spec, ReleaseNodes(nodes=(node_id(0), node_id(3))))).endswith("still holds 0-5460")
-    assert await ask(spec, AdmitNodes(nodes=NEWCOMERS[:1])) == ""
+    assert (
+        await ask(spec, RemoveNodesRequest(nodes=(node_id(0),))) == "node-3 would be left without a primary"
+    )
+    assert (await ask(spec, RemoveNodesRequest(nodes=(node_id(0), node_id(3))))).endswith(
+        "still holds 0-5460"
+    )
+    assert await ask(spec, AddNodesRequest(nodes=NEWCOMERS[:1])) == ""
     _, view = await join(spec, 0)
     assert len(view.nodes) == 7

@@ -6,8 +6,14 @@ from unit.cluster.one_host import OneHost
 from unit.cluster.plans import node_id, planned_cluster_map, run_id
 
 from pycluster.cluster.care import migration
-from pycluster.cluster.care.migration import CANCELLED, PATIENCE_MS, PAUSE_MS, TOO_BUSY, Migration
-from pycluster.cluster.care.spare_replicas import ALONE_MS
+from pycluster.cluster.care.migration import (
+    CANCELLED,
+    PAUSE_TIMEOUT_MS,
+    STALL_TIMEOUT_MS,
+    TOO_BUSY,
+    Migration,
+)
+from pycluster.cluster.care.spare_replicas import ORPHAN_TIMEOUT_MS
 from pycluster.cluster.charter.member_changes import AddMember, RemoveShard
 from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.messages.runs import ExportDirective, ExportReport
@@ -23,7 +29,7 @@ class Moving(OneHost):
     def __init__(self) -> None:
         super().__init__(cluster_map=planned_cluster_map(3, 0))
         for index in range(3):
-            self.start(index, moves_slots=True)
+            self.start(index, supports_migration=True)
         self.wishes = [self.wish(0, 1)]
 
     def wish(self, source: int, target: int, slots: tuple[SlotRange, ...] = MOVED) -> Migration:
@@ -47,24 +53,28 @@ class Moving(OneHost):
 
     def tell(self, index: int = 0, run: int = 1, **report: object) -> None:
         """The source says how far it is with what it was asked for last."""
-        said = ExportReport(number=self.wanted.number, **report)  # type: ignore[arg-type]
-        self.say(index, run, moves_slots=True, export=said)
+        said = ExportReport(import_id=self.wanted.import_id, **report)  # type: ignore[arg-type]
+        self.say(index, run, supports_migration=True, export=said)
 
 
 def test_slots_move_when_the_other_run_has_everything():
     world = Moving()
     (begun,) = world.imports()
-    assert (world.wanted.number, world.wanted.target, world.wanted.pause) == (begun.number, node_id(1), 0)
+    assert (world.wanted.import_id, world.wanted.target, world.wanted.pause_version) == (
+        begun.import_id,
+        node_id(1),
+        0,
+    )
     world.tell(keys_total=10, keys_sent=9)
-    assert world.wanted.pause == 0
-    world.tell(keys_total=10, keys_sent=10, bytes_behind=migration.CLOSE_BYTES + 1)
-    assert world.wanted.pause == 0
+    assert world.wanted.pause_version == 0
+    world.tell(keys_total=10, keys_sent=10, bytes_behind=migration.CUTOVER_BYTES + 1)
+    assert world.wanted.pause_version == 0
     world.tell(keys_total=10, keys_sent=10, bytes_behind=100)
-    assert world.wanted.pause == begun.since
-    world.tell(keys_total=10, keys_sent=10, pause=begun.since)
-    assert not world.wishes[0].is_over
-    world.tell(keys_total=10, keys_sent=10, pause=begun.since, is_level=True)
-    assert world.wishes[0].have_moved
+    assert world.wanted.pause_version == begun.pause_version
+    world.tell(keys_total=10, keys_sent=10, pause_version=begun.pause_version)
+    assert not world.wishes[0].is_done
+    world.tell(keys_total=10, keys_sent=10, pause_version=begun.pause_version, is_caught_up=True)
+    assert world.wishes[0].has_succeeded
     assert world.shard(0).slots == (SlotRange(100, 5460),)
     assert world.shard(1).slots == (SlotRange(0, 99), SlotRange(5461, 10922))
     assert world.imports() == ()
@@ -76,7 +86,7 @@ class MovingToReplica(OneHost):
     def __init__(self) -> None:
         super().__init__(cluster_map=planned_cluster_map(4, 1))
         for index in range(4):
-            self.start(index, moves_slots=True)
+            self.start(index, supports_migration=True)
         transfer = Transfer(source=self.shard(0).shard_id, target=self.shard(1).shard_id, slots=MOVED)
         begun = self.host.begin_migration(transfer, now_ms=self.now_ms)
         assert begun is not None
@@ -87,40 +97,40 @@ class MovingToReplica(OneHost):
     @property
     def pause(self) -> int:
         """Since which version writes are to pause; 0: they are not."""
-        return self.exports[-1].pause
+        return self.exports[-1].pause_version
 
     def tell(self, **report: object) -> None:
         """The source says that all is sent."""
-        said = ExportReport(number=self.exports[-1].number, keys_total=9, keys_sent=9, **report)  # type: ignore[arg-type]
-        self.say(0, moves_slots=True, export=said)
+        said = ExportReport(import_id=self.exports[-1].import_id, keys_total=9, keys_sent=9, **report)  # type: ignore[arg-type]
+        self.say(0, supports_migration=True, export=said)
 
 
 def test_slots_stay_where_they_are_until_a_replica_of_the_other_shard_has_its_data():
     world = MovingToReplica()
     world.pass_time(5_000)
     assert world.pause == 0
-    world.say(3, follows=run_id(1))
+    world.say(3, upstream_run_id=run_id(1))
     world.pass_time(1_000)
     assert world.pause > 0
-    assert not world.wish.is_over
+    assert not world.wish.is_done
 
 
 def test_a_replica_that_has_ended_is_waited_for_unless_it_stays_away():
     world = MovingToReplica()
     world.end(3)
-    world.pass_time(ALONE_MS - 500)
+    world.pass_time(ORPHAN_TIMEOUT_MS - 500)
     assert world.pause == 0
     world.start(3, run=2)
-    world.pass_time(ALONE_MS + 500)
+    world.pass_time(ORPHAN_TIMEOUT_MS + 500)
     assert world.pause == 0
     world.end(3, run=2)
-    world.pass_time(ALONE_MS + 500)
+    world.pass_time(ORPHAN_TIMEOUT_MS + 500)
     assert world.pause > 0
 
 
 def test_slots_stay_where_they_are_when_the_last_copy_goes_while_writes_pause():
     world = MovingToReplica()
-    world.say(3, follows=run_id(1))
+    world.say(3, upstream_run_id=run_id(1))
     world.pass_time(500)
     assert world.pause > 0
     world.end(3)
@@ -128,40 +138,40 @@ def test_slots_stay_where_they_are_when_the_last_copy_goes_while_writes_pause():
     while world.shard(1).in_sync_set:
         world.pass_time(100)
     (begun,) = world.shard(1).imports
-    world.tell(pause=begun.since, is_level=True)
-    assert not world.wish.is_over
-    world.say(3, run=2, follows=run_id(1))
-    assert world.wish.have_moved
+    world.tell(pause_version=begun.pause_version, is_caught_up=True)
+    assert not world.wish.is_done
+    world.say(3, run=2, upstream_run_id=run_id(1))
+    assert world.wish.has_succeeded
 
 
 def test_under_heavy_load_writes_pause_though_more_is_left():
     world = Moving()
     (begun,) = world.imports()
-    world.tell(keys_total=10, keys_sent=10, bytes_behind=migration.CLOSE_BYTES_MAX)
-    world.pass_time(migration.CLOSE_MS - 50)
-    assert world.wanted.pause == 0
-    world.tell(keys_total=10, keys_sent=10, bytes_behind=migration.CLOSE_BYTES_MAX + 1)
+    world.tell(keys_total=10, keys_sent=10, bytes_behind=migration.CUTOVER_BYTES_MAX)
+    world.pass_time(migration.CUTOVER_WAIT_MS - 50)
+    assert world.wanted.pause_version == 0
+    world.tell(keys_total=10, keys_sent=10, bytes_behind=migration.CUTOVER_BYTES_MAX + 1)
     world.pass_time(100)
-    assert world.wanted.pause == 0
-    world.tell(keys_total=10, keys_sent=10, bytes_behind=migration.CLOSE_BYTES_MAX)
-    assert world.wanted.pause == begun.since
+    assert world.wanted.pause_version == 0
+    world.tell(keys_total=10, keys_sent=10, bytes_behind=migration.CUTOVER_BYTES_MAX)
+    assert world.wanted.pause_version == begun.pause_version
 
 
 def test_writes_go_on_when_the_other_run_is_not_level_in_time():
     world = Moving()
     (begun,) = world.imports()
     world.tell(bytes_behind=5)
-    world.tell(bytes_behind=5, pause=begun.since)
-    world.pass_time(PAUSE_MS + 10)
+    world.tell(bytes_behind=5, pause_version=begun.pause_version)
+    world.pass_time(PAUSE_TIMEOUT_MS + 10)
     (renewed,) = world.imports()
-    assert (renewed.number, renewed.since > begun.since) == (begun.number, True)
+    assert (renewed.import_id, renewed.pause_version > begun.pause_version) == (begun.import_id, True)
     # What was said of the pause before does not count any more.
-    world.tell(pause=begun.since, is_level=True)
-    assert not world.wishes[0].is_over
-    world.pass_time(PAUSE_MS)
-    assert world.wanted.pause == renewed.since
-    world.tell(pause=renewed.since, is_level=True)
-    assert world.wishes[0].have_moved
+    world.tell(pause_version=begun.pause_version, is_caught_up=True)
+    assert not world.wishes[0].is_done
+    world.pass_time(PAUSE_TIMEOUT_MS)
+    assert world.wanted.pause_version == renewed.pause_version
+    world.tell(pause_version=renewed.pause_version, is_caught_up=True)
+    assert world.wishes[0].has_succeeded
 
 
 def test_slots_stay_where_they_are_after_several_pauses_in_vain():
@@ -170,7 +180,7 @@ def test_slots_stay_where_they_are_after_several_pauses_in_vain():
         (begun,) = world.imports() or (None,)
         if begun is None:
             break
-        world.tell(pause=begun.since)
+        world.tell(pause_version=begun.pause_version)
         world.pass_time(250)
     world.pass_time(1_000)
     assert world.wishes[0].problem == TOO_BUSY
@@ -184,8 +194,8 @@ def test_all_is_sent_anew_after_a_lost_connection():
     assert world.imports() == ()
     world.pass_time(1_500)
     (again,) = world.imports()
-    assert again.number != begun.number
-    assert world.wanted.number == again.number
+    assert again.import_id != begun.import_id
+    assert world.wanted.import_id == again.import_id
 
 
 @pytest.mark.parametrize(
@@ -194,8 +204,8 @@ def test_all_is_sent_anew_after_a_lost_connection():
 def test_what_fails_again_and_again_is_given_up(problem, tries):
     world = Moving()
     numbers = set()
-    while not world.wishes[0].is_over:
-        numbers |= {each.number for each in world.imports()}
+    while not world.wishes[0].is_done:
+        numbers |= {each.import_id for each in world.imports()}
         world.tell(problem=problem)
         world.pass_time(500)
     assert (world.wishes[0].problem, len(numbers)) == (problem, tries)
@@ -208,19 +218,19 @@ def test_all_is_sent_anew_between_new_owners(index):
     (begun,) = world.imports()
     world.tell(keys_total=10, keys_sent=10)
     world.end(index)
-    assert not world.wishes[0].is_over
-    world.start(index, run=2, moves_slots=True)
+    assert not world.wishes[0].is_done
+    world.start(index, run=2, supports_migration=True)
     world.pass_time(5_000)
     (again,) = world.imports()
-    assert again.number != begun.number
-    assert world.wanted.incarnation == world.shard(0).leader
+    assert again.import_id != begun.import_id
+    assert world.wanted.incarnation == world.shard(0).primary
 
 
 def test_a_primary_that_stays_away_is_waited_for_as_long_as_is_reasonable():
     world = Moving()
     world.end(1)
-    world.pass_time(PATIENCE_MS - 1_000)
-    assert not world.wishes[0].is_over
+    world.pass_time(STALL_TIMEOUT_MS - 1_000)
+    assert not world.wishes[0].is_done
     world.pass_time(2_000)
     assert world.wishes[0].problem == "one of the two shards is without a primary"
 
@@ -266,7 +276,7 @@ def test_one_source_sends_to_one_shard_after_the_other_and_others_beside_it():
     world.pass_time(1_000)
     (begun,) = world.imports(2)
     assert begun.slots == next_in_line.slots
-    assert not beside.is_over
+    assert not beside.is_done
 
 
 @pytest.mark.parametrize(
@@ -283,7 +293,7 @@ def test_what_makes_no_sense_is_refused_at_once(source, target, slots, problem):
 
 def test_a_node_of_an_older_version_takes_no_part():
     world = Moving()
-    world.say(2, moves_slots=False)
+    world.say(2, supports_migration=False)
     assert "older version" in world.wish(2, 1, (SlotRange(16_000, 16_000),)).problem
 
 
@@ -292,7 +302,7 @@ def test_slots_do_not_move_while_their_owner_hands_over():
     world.serve()
     for index in range(6):
         follows = None if index < 3 else world.shard(index).primary_run_id
-        world.say(index, moves_slots=True, history="first", offset=10, follows=follows)
+        world.say(index, supports_migration=True, replication_id="first", offset=10, upstream_run_id=follows)
     first, second = world.shard(0).shard_id, world.shard(1).shard_id
     switchover = world.host.begin_handover(first, None, now_ms=world.now_ms)
     wish = world.host.begin_migration(Transfer(source=first, target=second, slots=MOVED), now_ms=world.now_ms)

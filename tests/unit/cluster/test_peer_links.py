@@ -4,13 +4,13 @@ from unit.cluster.plans import planned_cluster_map
 
 from pycluster.bus.peers.links import CachingEncoder
 from pycluster.cluster.messages.local import encode
-from pycluster.cluster.messages.peers import CharterNews, Recall
+from pycluster.cluster.messages.peers import CommittedMap, PromiseQuery
 from pycluster.runtime.frames import encode_frame
 
 
 def test_a_charter_that_goes_to_all_hosts_is_encoded_once():
-    frames, news = CachingEncoder(), CharterNews(cluster_map=planned_cluster_map())
+    frames, news = CachingEncoder(), CommittedMap(cluster_map=planned_cluster_map())
     first = frames.encode_message(news)
     assert first == encode_frame(encode(news))
-    assert frames.encode_message(Recall()) == encode_frame(encode(Recall()))
+    assert frames.encode_message(PromiseQuery()) == encode_frame(encode(PromiseQuery()))
     assert frames.encode_message(news) is first

@@ -3,12 +3,18 @@
 from unit.cluster.plans import HOST_ID, run_of
 
 from pycluster.bus.peers.queue import MESSAGES_MAX, STALE_MS, PeerQueue
-from pycluster.cluster.messages.peers import Ballot, Beat, HostReportHeard, News, NewsVersions
+from pycluster.cluster.messages.peers import (
+    Ballot,
+    GossipUpdate,
+    GossipVersionVector,
+    Heartbeat,
+    HostReportAck,
+)
 from pycluster.cluster.messages.runs import NodeDirective
 
 
-def beat(version: int) -> Beat:
-    return Beat(ballot=Ballot(number=1, host_id=HOST_ID), version=version)
+def beat(version: int) -> Heartbeat:
+    return Heartbeat(ballot=Ballot(number=1, host_id=HOST_ID), version=version)
 
 
 def taken(queue: PeerQueue, *, now_ms: int = 0) -> list[object]:
@@ -20,7 +26,7 @@ def taken(queue: PeerQueue, *, now_ms: int = 0) -> list[object]:
 
 def test_of_messages_on_one_subject_the_newest_is_sent() -> None:
     queue = PeerQueue()
-    heard = HostReportHeard(number=1)
+    heard = HostReportAck(seq=1)
     for message in (beat(1), heard, beat(2)):
         queue.put(message, now_ms=0)
     assert taken(queue) == [heard, beat(2)]
@@ -29,9 +35,9 @@ def test_of_messages_on_one_subject_the_newest_is_sent() -> None:
 def test_errands_of_several_runs_news_and_answers_do_not_supersede_each_other() -> None:
     queue = PeerQueue()
     messages = [
-        *(NodeDirective(incarnation=run_of(index), seal=1) for index in range(2)),
-        *(News(host_id=HOST_ID, since=number, number=number + 1, nodes=()) for number in range(2)),
-        *(NewsVersions(versions=(), is_answer=is_answer) for is_answer in (False, True)),
+        *(NodeDirective(incarnation=run_of(index), fence_version=1) for index in range(2)),
+        *(GossipUpdate(host_id=HOST_ID, since_seq=number, seq=number + 1, nodes=()) for number in range(2)),
+        *(GossipVersionVector(versions=(), is_reply=is_answer) for is_answer in (False, True)),
     ]
     for message in messages:
         queue.put(message, now_ms=0)
@@ -41,13 +47,16 @@ def test_errands_of_several_runs_news_and_answers_do_not_supersede_each_other() 
 def test_what_has_waited_too_long_is_not_sent() -> None:
     queue = PeerQueue()
     queue.put(beat(1), now_ms=0)
-    queue.put(HostReportHeard(number=1), now_ms=STALE_MS)
-    assert taken(queue, now_ms=STALE_MS + 1) == [HostReportHeard(number=1)]
+    queue.put(HostReportAck(seq=1), now_ms=STALE_MS)
+    assert taken(queue, now_ms=STALE_MS + 1) == [HostReportAck(seq=1)]
 
 
 def test_the_oldest_go_when_there_are_too_many() -> None:
     queue = PeerQueue()
-    news = [News(host_id=HOST_ID, since=0, number=number, nodes=()) for number in range(1, MESSAGES_MAX + 3)]
+    news = [
+        GossipUpdate(host_id=HOST_ID, since_seq=0, seq=number, nodes=())
+        for number in range(1, MESSAGES_MAX + 3)
+    ]
     for message in news:
         queue.put(message, now_ms=0)
     assert taken(queue) == news[2:]

@@ -17,9 +17,9 @@ from pycluster.bus.peers.tls import HostTls
 from pycluster.bus.process import serve
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord
-from pycluster.cluster.messages.members import MembersChanged, ReleaseHost
+from pycluster.cluster.messages.members import MembershipReply, RemoveHostRequest
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
-from pycluster.cluster.votes.memory import first_memory
+from pycluster.cluster.votes.memory import initial_state
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.state_file import StateFile, load
 from pycluster.files.state_format import memory_of
@@ -38,12 +38,14 @@ def specs(tmp_path: Path) -> tuple[BusSpec, ...]:
     port = free_port_range(len(HOSTS))
     records = [HostRecord(host_id=host_id) for host_id in HOSTS]
     records[0] = attrs.evolve(records[0], bus_host="127.0.0.1", bus_port=port)
-    cluster_map = attrs.evolve(planned_cluster_map(), hosts=tuple(records), voters=HOSTS, voters_before=HOSTS)
+    cluster_map = attrs.evolve(
+        planned_cluster_map(), hosts=tuple(records), voters=HOSTS, previous_voters=HOSTS
+    )
     specs = []
     for index, host_id in enumerate(HOSTS):
         directory = tmp_path / str(index)
         directory.mkdir()
-        StateFile(directory / STATE_NAME).save(first_memory(cluster_map, host_id))
+        StateFile(directory / STATE_NAME).save(initial_state(cluster_map, host_id))
         specs.append(spec_of(directory, port + index))
     return tuple(specs)
 
@@ -69,7 +71,7 @@ async def running(spec: BusSpec) -> AsyncIterator[None]:
 
 def cluster_map_in(spec: BusSpec) -> ClusterMap:
     """What a host has on disk."""
-    return memory_of(load(spec.directory / STATE_NAME)[1], lambda: "").known
+    return memory_of(load(spec.directory / STATE_NAME)[1], lambda: "").committed_map
 
 
 async def until(is_so: Callable[[], bool]) -> None:
@@ -89,10 +91,10 @@ async def test_buses_agree_on_a_charter_and_go_on_without_one_of_them(specs: tup
     async with running(specs[1]), running(specs[2]):
         async with running(specs[0]):
             await until(lambda: are_placed(specs))
-        await until(lambda: cluster_map_in(specs[1]).hosts_by_id[HOSTS[0]].is_out)
+        await until(lambda: cluster_map_in(specs[1]).hosts_by_id[HOSTS[0]].is_fenced)
         async with running(specs[0]):
             await until(
-                lambda: are_placed(specs) and not cluster_map_in(specs[0]).hosts_by_id[HOSTS[0]].is_out
+                lambda: are_placed(specs) and not cluster_map_in(specs[0]).hosts_by_id[HOSTS[0]].is_fenced
             )
 
 
@@ -110,13 +112,13 @@ async def test_a_bus_knows_which_versions_the_other_hosts_run(specs: tuple[BusSp
 async def test_a_lost_host_leaves_for_good(specs: tuple[BusSpec, ...]) -> None:
     async def release() -> str:
         socket = specs[1].directory / "bus.sock"
-        return (await ask(socket, ReleaseHost(host_id=HOSTS[2]), MembersChanged, timeout_s=30)).problem
+        return (await ask(socket, RemoveHostRequest(host_id=HOSTS[2]), MembershipReply, timeout_s=30)).problem
 
     async with running(specs[0]), running(specs[1]):
         async with running(specs[2]):
             await until(lambda: are_placed(specs))
             assert "is not lost" in await release()
-        await until(lambda: cluster_map_in(specs[1]).hosts_by_id[HOSTS[2]].is_out)
+        await until(lambda: cluster_map_in(specs[1]).hosts_by_id[HOSTS[2]].is_fenced)
         assert await release() == ""
         await until(lambda: {host.host_id for host in cluster_map_in(specs[1]).hosts} == {*HOSTS[:2]})
         assert await release() == ""

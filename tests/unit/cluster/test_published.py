@@ -4,7 +4,7 @@ import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_view, run_id
 
-from pycluster.cluster.messages.published import changes, handed_over_in
+from pycluster.cluster.messages.published import changed_nodes, switchover_participants
 from pycluster.cluster.view import Health, Role
 
 
@@ -29,10 +29,10 @@ def test_all_nodes_of_a_shard_that_was_handed_over_hear_first():
     old = before.node(node_id(0))
     shard = {old.node_id, *(replica.node_id for replica in before.replicas_of(old))}
     assert len(shard) == 3
-    assert handed_over_in(changes(before, after), after) == shard
+    assert switchover_participants(changed_nodes(before, after), after) == shard
 
 
 @pytest.mark.parametrize("facts", [{"health": Health.FAIL}, {"run_id": run_id(0, 2)}])
 def test_nobody_waits_for_the_news_of_a_crash(facts):
     before, after = views(**facts)
-    assert not handed_over_in(changes(before, after), after)
+    assert not switchover_participants(changed_nodes(before, after), after)

@@ -14,7 +14,7 @@ from pycluster.bus.pubsub.hosts import RECONNECT_FIRST_S, PubSubBridge, Subscrip
 from pycluster.bus.pubsub.hub import PubSubHub
 from pycluster.bus.pubsub.relay import RELAY_NAME
 from pycluster.cluster.messages.local import encode
-from pycluster.cluster.messages.pubsub import PeerBegins, PeerGone
+from pycluster.cluster.messages.pubsub import PeerDisconnected, PeerListingBegin
 
 HERE, FAR = "a" * 40, "b" * 40
 OLD_NODE, NEW_NODE = "c" * 40, "d" * 40
@@ -99,11 +99,11 @@ async def test_a_connection_lasts_while_nodes_come_before_the_charter_and_go_aft
     runner: Any = Runner(OLD_NODE)
     hub = PubSubHub(())
     nursery.start_soon(PubSubBridge(hub, runner, tmp_path, call, random.Random(1)).run)
-    await far.say(PeerBegins(node_id=OLD_NODE, link="node-1.sock"))
-    await far.say(PeerBegins(node_id=NEW_NODE, link="node-2.sock"))
+    await far.say(PeerListingBegin(node_id=OLD_NODE, link="node-1.sock"))
+    await far.say(PeerListingBegin(node_id=NEW_NODE, link="node-2.sock"))
     assert (hub.link_of(OLD_NODE), hub.link_of(NEW_NODE)) == (RELAY_NAME, None)
     runner.name(NEW_NODE)
-    await far.say(PeerGone(node_id=OLD_NODE))
+    await far.say(PeerDisconnected(node_id=OLD_NODE))
     assert (hub.link_of(OLD_NODE), hub.link_of(NEW_NODE)) == (None, RELAY_NAME)
     assert calls == [FAR]
     nursery.cancel_scope.cancel()

@@ -2,27 +2,27 @@
 
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
-from pycluster.cluster.charter.changes import AddHost, ChangeVoter, amend
+from pycluster.cluster.charter.changes import AddHost, ChangeVoter, apply_changes
 from pycluster.cluster.charter.charter import HostRecord
-from pycluster.cluster.messages.peers import Ballot, Recalled
+from pycluster.cluster.messages.peers import Ballot, PromiseQueryReply
 from pycluster.cluster.votes.outbox import Outbox
-from pycluster.cluster.votes.recollection import LEASE_PATIENCE_MS, Recollection
-from pycluster.cluster.votes.voter import Vote
+from pycluster.cluster.votes.recollection import LEASE_HOLDOFF_MS, StaleStateCheck
+from pycluster.cluster.votes.voter import AcceptorState
 
 OTHER = "b" * 40
 
 
 def two_voters():
-    cluster_map, _ = amend(planned_cluster_map(), [AddHost(host=HostRecord(host_id=OTHER))])
-    cluster_map, refused = amend(cluster_map, [ChangeVoter(host_id=OTHER, votes=True)])
+    cluster_map, _ = apply_changes(planned_cluster_map(), [AddHost(host=HostRecord(host_id=OTHER))])
+    cluster_map, refused = apply_changes(cluster_map, [ChangeVoter(host_id=OTHER, is_voter=True)])
     assert not refused
     return cluster_map
 
 
 def started(cluster_map):
     promised = Ballot(number=5, host_id=HOST_ID)
-    vote = Vote(promised=promised, accepted_ballot=promised, accepted=cluster_map)
-    return Recollection(vote, HOST_ID, Outbox(), now_ms=0)
+    vote = AcceptorState(promised=promised, accepted_ballot=promised, accepted=cluster_map)
+    return StaleStateCheck(vote, HOST_ID, Outbox(), now_ms=0)
 
 
 def test_the_only_voter_has_nobody_to_ask():
@@ -34,7 +34,7 @@ def test_a_voter_votes_when_the_others_have_heard_no_more_than_it_remembers():
     voter = started(cluster_map)
     voter.handle_time(cluster_map, now_ms=0)
     assert not voter.may_vote
-    voter.handle_recalled(OTHER, Recalled(promised=Ballot(number=5, host_id=HOST_ID)))
+    voter.handle_reply(OTHER, PromiseQueryReply(promised=Ballot(number=5, host_id=HOST_ID)))
     voter.handle_time(cluster_map, now_ms=1)
     assert voter.may_vote
 
@@ -42,15 +42,15 @@ def test_a_voter_votes_when_the_others_have_heard_no_more_than_it_remembers():
 def test_a_voter_that_has_forgotten_a_promise_votes_no_more_until_it_is_added_anew():
     cluster_map = two_voters()
     voter = started(cluster_map)
-    voter.handle_recalled(OTHER, Recalled(promised=Ballot(number=6, host_id=OTHER)))
+    voter.handle_reply(OTHER, PromiseQueryReply(promised=Ballot(number=6, host_id=OTHER)))
     voter.handle_time(cluster_map, now_ms=60_000)
-    assert voter.has_forgotten
+    assert voter.is_stale
     assert not voter.may_vote
 
 
 def test_others_get_leases_soon_after_a_start_but_none_from_who_has_forgotten():
     voter = started(two_voters())
-    assert not voter.may_give_leases(now_ms=LEASE_PATIENCE_MS - 1)
-    assert voter.may_give_leases(now_ms=LEASE_PATIENCE_MS)
-    voter.handle_recalled(OTHER, Recalled(promised=Ballot(number=6, host_id=OTHER)))
-    assert not voter.may_give_leases(now_ms=60_000)
+    assert not voter.may_grant_leases(now_ms=LEASE_HOLDOFF_MS - 1)
+    assert voter.may_grant_leases(now_ms=LEASE_HOLDOFF_MS)
+    voter.handle_reply(OTHER, PromiseQueryReply(promised=Ballot(number=6, host_id=OTHER)))
+    assert not voter.may_grant_leases(now_ms=60_000)

@@ -7,12 +7,12 @@ from unit.cluster.one_host import OneHost
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
 
 from pycluster.bus.hosts import ACCEPTED_FROM_NON_MEMBERS
-from pycluster.cluster.charter.changes import Change, SetHostOut, amend
+from pycluster.cluster.charter.changes import Change, SetHostFenced, apply_changes
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.charter.host_changes import RemoveHost
 from pycluster.cluster.host import Host
-from pycluster.cluster.rules import Rules
-from pycluster.cluster.votes.memory import first_memory
+from pycluster.cluster.rules import FailoverRules
+from pycluster.cluster.votes.memory import initial_state
 from pycluster.cluster.votes.recovery import lost_shards, without_hosts
 
 LOST = "b" * 40
@@ -34,23 +34,28 @@ def spread_cluster_map() -> ClusterMap:
     )
     hosts = (HostRecord(host_id=HOST_ID), HostRecord(host_id=LOST))
     return attrs.evolve(
-        cluster_map, hosts=hosts, voters=(LOST,), voters_before=(LOST,), members=tuple(members), shards=shards
+        cluster_map,
+        hosts=hosts,
+        voters=(LOST,),
+        previous_voters=(LOST,),
+        members=tuple(members),
+        shards=shards,
     )
 
 
 def test_who_is_left_owns_what_it_has_a_copy_of() -> None:
     cluster_map = spread_cluster_map()
-    memory = without_hosts(first_memory(cluster_map, HOST_ID), {LOST})
-    left = memory.known
+    memory = without_hosts(initial_state(cluster_map, HOST_ID), {LOST})
+    left = memory.committed_map
     assert [shard.slots for shard in lost_shards(cluster_map, {LOST})] == [cluster_map.shards[1].slots]
     assert [shard.primary_id for shard in left.shards] == [node_id(3), node_id(2)]
     # The first has to be decided; the other's owner is there, and goes on.
-    assert [shard.leader for shard in left.shards] == [None, run_of(2)]
+    assert [shard.primary for shard in left.shards] == [None, run_of(2)]
     one = OneHost(cluster_map=left)
     one.memory = memory
     for index in (2, 3, 5):
-        one.start(index, history="first", offset=10, keys_count=1)
-    assert one.shard(3).leader == run_of(3)
+        one.start(index, replication_id="first", offset=10, keys_count=1)
+    assert one.shard(3).primary == run_of(3)
 
 
 def test_of_several_copies_that_are_left_the_best_leads_and_not_the_first() -> None:
@@ -66,18 +71,18 @@ def test_of_several_copies_that_are_left_the_best_leads_and_not_the_first() -> N
         members=(attrs.evolve(first, host_id=LOST), *others),
         shards=(shard,),
     )
-    one = OneHost(cluster_map=without_hosts(first_memory(cluster_map, HOST_ID), {LOST}).known)
-    one.start(1, history="a", offset=10, data_version=3)
-    assert one.shard(1).leader is None
-    one.start(2, history="a", offset=12, data_version=3)
-    assert one.shard(1).leader == run_of(2)
+    one = OneHost(cluster_map=without_hosts(initial_state(cluster_map, HOST_ID), {LOST}).committed_map)
+    one.start(1, replication_id="a", offset=10, data_version=3)
+    assert one.shard(1).primary is None
+    one.start(2, replication_id="a", offset=12, data_version=3)
+    assert one.shard(1).primary == run_of(2)
 
 
 def test_a_lost_host_that_comes_back_decides_nothing_any_more() -> None:
     cluster_map = spread_cluster_map()
-    rules = Rules(node_timeout_ms=2_000)
-    back = Host(first_memory(cluster_map, LOST), rules, random.Random(1), now_ms=0)
-    left = Host(without_hosts(first_memory(cluster_map, HOST_ID), {LOST}), rules, random.Random(1), now_ms=0)
+    rules = FailoverRules(node_timeout_ms=2_000)
+    back = Host(initial_state(cluster_map, LOST), rules, random.Random(1), now_ms=0)
+    left = Host(without_hosts(initial_state(cluster_map, HOST_ID), {LOST}), rules, random.Random(1), now_ms=0)
     now_ms = 0
     for now_ms in range(0, 2_000, 50):
         for host, other in ((back, left), (left, back)):
@@ -88,7 +93,7 @@ def test_a_lost_host_that_comes_back_decides_nothing_any_more() -> None:
                         other.handle_message(host.host_id, envelope.message, now_ms=now_ms)
                 if step.save is not None:
                     host.handle_saved(now_ms=now_ms)
-    assert (left.leads, back.leads) == (True, False)
+    assert (left.is_coordinator, back.is_coordinator) == (True, False)
     assert LOST not in back.cluster_map.hosts_by_id
     lease_until_ms = back.lease_until_ms
     assert lease_until_ms is not None
@@ -99,9 +104,9 @@ def test_a_host_does_not_leave_while_it_is_needed() -> None:
     cluster_map = spread_cluster_map()
     leave = RemoveHost(host_id=LOST)
     assert "is not lost" in refusal(cluster_map, leave)
-    cluster_map = amend(cluster_map, [SetHostOut(host_id=LOST, is_out=True)])[0]
+    cluster_map = apply_changes(cluster_map, [SetHostFenced(host_id=LOST, is_fenced=True)])[0]
     assert "still votes" in refusal(cluster_map, leave)
-    cluster_map = attrs.evolve(cluster_map, voters=(HOST_ID,), voters_before=(HOST_ID,))
+    cluster_map = attrs.evolve(cluster_map, voters=(HOST_ID,), previous_voters=(HOST_ID,))
     assert refusal(cluster_map, leave) == f"0-5460: what host {LOST:.8} has may be needed"
     taken_over = attrs.evolve(
         cluster_map.shards[0], primary_id=node_id(3), primary_run_id=run_of(3).run_id, in_sync_set=()
@@ -110,7 +115,7 @@ def test_a_host_does_not_leave_while_it_is_needed() -> None:
     assert refusal(cluster_map, leave) == "5461-10922: no other host has this data"
     emptied = attrs.evolve(cluster_map.shards[1], slots=())
     cluster_map = attrs.evolve(cluster_map, shards=(cluster_map.shards[0], emptied, cluster_map.shards[2]))
-    left, refused = amend(cluster_map, [leave])
+    left, refused = apply_changes(cluster_map, [leave])
     assert not refused
     assert [shard.primary_id for shard in left.shards] == [node_id(3), node_id(2)]
     assert {member.host_id for member in left.members} == {HOST_ID}
@@ -118,4 +123,4 @@ def test_a_host_does_not_leave_while_it_is_needed() -> None:
 
 def refusal(cluster_map: ClusterMap, change: Change) -> str:
     """Why a change is refused."""
-    return amend(cluster_map, [change])[1][0][1]
+    return apply_changes(cluster_map, [change])[1][0][1]

@@ -5,11 +5,11 @@ import pytest
 from unit.cluster.plans import HOST_ID, planned_cluster_map, run_of
 
 from pycluster.cluster.care.caretaker import Controller
-from pycluster.cluster.care.refused_writes import RETRY_MS, SETTLE_MS
+from pycluster.cluster.care.refused_writes import COOLDOWN_MS, SETTLE_MS
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.messages.peers import HostReport
-from pycluster.cluster.messages.runs import IncarnationReport, NodeDirective, RunData
-from pycluster.cluster.rules import Rules
+from pycluster.cluster.messages.runs import IncarnationReport, NodeDirective, ReplicationState
+from pycluster.cluster.rules import FailoverRules
 
 FULL = "it cannot write its append-only file"
 
@@ -26,22 +26,26 @@ def look(controller: Controller, number: int, *, now_ms: int, primary: str, repl
     (owner, copy) = run_of(0), run_of(1)
     runs = (
         IncarnationReport(
-            incarnation=owner, is_connected=True, data=RunData(counting=(copy.run_id,), refuses=primary)
+            incarnation=owner,
+            is_connected=True,
+            data=ReplicationState(up_to_date_replicas=(copy.run_id,), write_error=primary),
         ),
         IncarnationReport(
-            incarnation=copy, is_connected=True, data=RunData(follows=owner.run_id, refuses=replica, **more)
+            incarnation=copy,
+            is_connected=True,
+            data=ReplicationState(upstream_run_id=owner.run_id, write_error=replica, **more),
         ),
     )
     controller.handle_report(
-        HOST_ID, HostReport(number=number, incarnations=runs, ended=(), ack_replicas=0, files_first=False)
+        HOST_ID, HostReport(seq=number, incarnations=runs, exited=(), ack_replicas=0, fsync_always=False)
     )
-    _changes, directives = controller.look(now_ms=now_ms)
-    return any(isinstance(directive, NodeDirective) and directive.pause for directive in directives)
+    _changes, directives = controller.reconcile(now_ms=now_ms)
+    return any(isinstance(directive, NodeDirective) and directive.pause_version for directive in directives)
 
 
 @pytest.fixture
 def caretaker() -> Controller:
-    controller = Controller(Rules(ack_replicas=0, node_timeout_ms=2_000))
+    controller = Controller(FailoverRules(ack_replicas=0, node_timeout_ms=2_000))
     controller.handle_cluster_map(served_shard())
     return controller
 
@@ -49,11 +53,11 @@ def caretaker() -> Controller:
 def test_it_hands_over_once_its_neighbours_have_had_time_to_find_out_too(caretaker):
     assert not look(caretaker, 1, now_ms=0, primary=FULL, replica="")
     assert caretaker.next_deadline_ms() == SETTLE_MS
-    _changes, directives = caretaker.look(now_ms=SETTLE_MS)
+    _changes, directives = caretaker.reconcile(now_ms=SETTLE_MS)
     assert [
         directive.incarnation
         for directive in directives
-        if isinstance(directive, NodeDirective) and directive.pause
+        if isinstance(directive, NodeDirective) and directive.pause_version
     ] == [run_of(0)]
 
 
@@ -76,9 +80,9 @@ def test_copies_that_all_fill_up_do_not_pass_the_shard_around(caretaker):
     look(caretaker, 1, now_ms=0, primary=FULL, replica="")
     assert look(caretaker, 2, now_ms=SETTLE_MS, primary=FULL, replica="")
     # The replica that was to lead fails as well, so the old primary is entered anew, and so is its disk.
-    (care,) = caretaker._cares.values()
+    (care,) = caretaker._shard_controllers.values()
     care.switchover = None
     assert not look(caretaker, 3, now_ms=2 * SETTLE_MS, primary=FULL, replica=FULL)
     assert not look(caretaker, 4, now_ms=3 * SETTLE_MS, primary=FULL, replica="")
     assert not look(caretaker, 5, now_ms=5 * SETTLE_MS, primary=FULL, replica="")
-    assert look(caretaker, 6, now_ms=SETTLE_MS + RETRY_MS, primary=FULL, replica="")
+    assert look(caretaker, 6, now_ms=SETTLE_MS + COOLDOWN_MS, primary=FULL, replica="")

@@ -3,9 +3,9 @@
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
 from pycluster.cluster.care.health import NodeHealth
-from pycluster.cluster.care.reporter import Reporter
+from pycluster.cluster.care.reporter import HostReporter
 from pycluster.cluster.messages.peers import Ballot, HostReport
-from pycluster.cluster.rules import Rules
+from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.votes.outbox import Outbox
 
 
@@ -14,31 +14,33 @@ class Reports:
 
     def __init__(self) -> None:
         self.outbox, self.nodes = Outbox(), NodeHealth([], node_timeout_ms=1_000, now_ms=0)
-        self.reporter = Reporter(0, self.outbox, Rules(ack_replicas=1, node_timeout_ms=1_000), now_ms=0)
+        self.reporter = HostReporter(
+            0, self.outbox, FailoverRules(ack_replicas=1, node_timeout_ms=1_000), now_ms=0
+        )
 
     def at(self, now_ms: int, ballot: int = 1) -> list[int]:
         """The numbers of what is sent now."""
         coordinator = Ballot(number=ballot, host_id=HOST_ID)
         self.reporter.handle_time(self.nodes, planned_cluster_map(), coordinator, now_ms=now_ms)
-        sent = [each.message for each in self.outbox.take_free()]
-        return [each.number for each in sent if isinstance(each, HostReport)]
+        sent = [each.message for each in self.outbox.take_ready()]
+        return [each.seq for each in sent if isinstance(each, HostReport)]
 
 
 def test_each_coordinator_gets_a_report_though_the_same_host_was_it_before() -> None:
     reports = Reports()
     (first,) = reports.at(0)
-    reports.reporter.handle_heard(first)
+    reports.reporter.handle_ack(first)
     assert reports.at(10_000) == []
     (second,) = reports.at(10_001, ballot=2)
     # An answer to an earlier one is none of this.
-    reports.reporter.handle_heard(first)
+    reports.reporter.handle_ack(first)
     assert reports.at(20_000, ballot=2) == [second]
-    reports.reporter.handle_heard(second)
+    reports.reporter.handle_ack(second)
     assert reports.at(30_000, ballot=2) == []
 
 
 def test_a_host_whose_numbers_are_too_low_goes_on_above_those_that_are_known() -> None:
     reports = Reports()
     reports.at(0)
-    reports.reporter.handle_heard(700)
+    reports.reporter.handle_ack(700)
     assert reports.at(1) == [701]

@@ -19,13 +19,13 @@ from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.requests import (
     CancelTransfer,
     ChangeSlots,
-    RequestEnded,
+    RequestDone,
     TransferProgress,
     TransferSlots,
 )
-from pycluster.cluster.messages.runs import ExportDirective, NodeData, RunData
+from pycluster.cluster.messages.runs import ExportDirective, ReplicationState, ReplicationStateUpdate
 from pycluster.cluster.slots import SlotRange
-from pycluster.cluster.votes.memory import first_memory, initial_cluster_map
+from pycluster.cluster.votes.memory import initial_cluster_map, initial_state
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.state_file import StateFile
 from pycluster.runtime.frames import FrameStream
@@ -35,13 +35,13 @@ pytestmark = pytest.mark.usefixtures("some_process")
 CLUSTER_MAP = initial_cluster_map(CLUSTER_ID, plan(3, 0), "a" * 40, new_id=shard_ids())
 FIRST, SECOND, _ = (shard.shard_id for shard in CLUSTER_MAP.shards)
 MOVED = (SlotRange(0, 9),)
-TRANSFER = TransferSlots(number=7, transfers=(Transfer(source=FIRST, target=SECOND, slots=MOVED),))
+TRANSFER = TransferSlots(request_id=7, transfers=(Transfer(source=FIRST, target=SECOND, slots=MOVED),))
 
 
 @pytest.fixture
 async def spec(tmp_path: Path) -> AsyncIterator[BusSpec]:
     """A bus of three primaries that runs."""
-    StateFile(tmp_path / STATE_NAME).save(first_memory(CLUSTER_MAP, "a" * 40))
+    StateFile(tmp_path / STATE_NAME).save(initial_state(CLUSTER_MAP, "a" * 40))
     spec = BusSpec(cluster_id=CLUSTER_ID, directory=tmp_path, node_timeout_ms=60_000)
     async with running(spec):
         yield spec
@@ -50,8 +50,8 @@ async def spec(tmp_path: Path) -> AsyncIterator[BusSpec]:
 async def ask(frames: FrameStream, request: Request) -> str:
     """What comes of a request."""
     await frames.send(encode(request))
-    ended = await next_of(frames, RequestEnded)
-    assert ended.number == request.number
+    ended = await next_of(frames, RequestDone)
+    assert ended.request_id == request.request_id
     return ended.problem
 
 
@@ -59,7 +59,7 @@ async def owners(spec: BusSpec) -> list[FrameStream]:
     """All nodes are there, and own their shards."""
     nodes = [(await join(spec, index))[0] for index in range(3)]
     for frames in nodes:
-        await frames.send(encode(NodeData(data=RunData(moves_slots=True))))
+        await frames.send(encode(ReplicationStateUpdate(data=ReplicationState(supports_migration=True))))
     while any(node.run_id is None for node in (await next_view(nodes[0])).nodes):
         pass
     return nodes
@@ -68,7 +68,7 @@ async def owners(spec: BusSpec) -> list[FrameStream]:
 async def test_slots_change_their_owner_in_one_version(spec: BusSpec) -> None:
     node, _ = await join(spec, 0)
     given = ChangeSlots(
-        number=1,
+        request_id=1,
         unassign=(UnassignSlots(slots=MOVED),),
         assign=(AssignSlots(shard_id=SECOND, slots=MOVED),),
     )
@@ -82,7 +82,7 @@ async def test_slots_change_their_owner_in_one_version(spec: BusSpec) -> None:
 async def test_of_a_change_that_does_not_fit_nothing_is_made(spec: BusSpec) -> None:
     node, before = await join(spec, 0)
     half = ChangeSlots(
-        number=2,
+        request_id=2,
         unassign=(UnassignSlots(slots=MOVED),),
         assign=(AssignSlots(shard_id=SECOND, slots=(SlotRange(9, 10),)),),
     )
@@ -99,7 +99,7 @@ async def test_a_full_disk_is_named_where_it_keeps_a_change_from_counting(
     node, _ = await join(spec, 0)
     monkeypatch.setattr(StateFile, "save", save)
     monkeypatch.setattr(request_handler, "COMMIT_TIMEOUT_S", 1.0)
-    problem = await ask(node, ChangeSlots(number=3, unassign=(UnassignSlots(slots=MOVED),)))
+    problem = await ask(node, ChangeSlots(request_id=3, unassign=(UnassignSlots(slots=MOVED),)))
     path = spec.directory / STATE_NAME
     assert problem == f"the cluster could not decide: cannot write {path}: No space left on device"
 
@@ -111,8 +111,8 @@ async def test_who_asks_for_slots_to_move_hears_how_far_they_are_and_may_cancel(
     wanted = await next_of(source, ExportDirective)
     assert (wanted.slots, wanted.target) == (MOVED, node_id(1))
     assert not (await next_of(asking, TransferProgress)).states[0].has_moved
-    await asking.send(encode(CancelTransfer(number=TRANSFER.number)))
-    assert (await next_of(asking, RequestEnded)).problem == "it was cancelled"
+    await asking.send(encode(CancelTransfer(request_id=TRANSFER.request_id)))
+    assert (await next_of(asking, RequestDone)).problem == "it was cancelled"
     while any(node.imports for node in (await next_view(source)).nodes):
         pass
 

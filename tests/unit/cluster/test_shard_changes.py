@@ -3,36 +3,36 @@
 import attrs
 from unit.cluster.plans import node_id, planned_cluster_map
 
-from pycluster.cluster.charter.changes import Change, amend
+from pycluster.cluster.charter.changes import Change, apply_changes
 from pycluster.cluster.charter.charter import ClusterMap
-from pycluster.cluster.charter.shard_changes import BeginShard, GiveShardUp
+from pycluster.cluster.charter.shard_changes import CreateShard, DissolveShard
 
 NEW = "e" * 40
 
 
 def make(cluster_map: ClusterMap, change: Change) -> ClusterMap:
     """The next version with a change."""
-    changed, refused = amend(cluster_map, [change])
+    changed, refused = apply_changes(cluster_map, [change])
     assert not refused
     return changed
 
 
 def refusal(cluster_map: ClusterMap, change: Change) -> str:
     """Why a change is refused."""
-    same, refused = amend(cluster_map, [change])
+    same, refused = apply_changes(cluster_map, [change])
     assert same is cluster_map
     return refused[0][1]
 
 
 def test_a_replica_begins_a_shard_without_slots_and_gives_it_up_again():
     cluster_map = planned_cluster_map()
-    begun = make(cluster_map, BeginShard(node_id=node_id(3), shard_id=NEW))
+    begun = make(cluster_map, CreateShard(node_id=node_id(3), shard_id=NEW))
     shard = begun.shard_of(node_id(3))
     assert shard is not None
     assert (shard.shard_id, shard.primary_id, shard.slots) == (NEW, node_id(3), ())
-    assert refusal(begun, BeginShard(node_id=node_id(4), shard_id=NEW)).endswith("already")
+    assert refusal(begun, CreateShard(node_id=node_id(4), shard_id=NEW)).endswith("already")
     second = cluster_map.shards[1].shard_id
-    joined = make(begun, GiveShardUp(node_id=node_id(3), shard_id=second))
+    joined = make(begun, DissolveShard(node_id=node_id(3), shard_id=second))
     assert NEW not in joined.shards_by_id
     assert joined.members_by_id[node_id(3)].shard_id == second
     assert joined.shards_by_id[second].entry_version == joined.version
@@ -41,8 +41,8 @@ def test_a_replica_begins_a_shard_without_slots_and_gives_it_up_again():
 def test_a_shard_that_holds_something_or_has_replicas_is_not_given_up():
     cluster_map = planned_cluster_map()
     first, second, _ = cluster_map.shards
-    give_up = GiveShardUp(node_id=first.primary_id, shard_id=second.shard_id)
+    give_up = DissolveShard(node_id=first.primary_id, shard_id=second.shard_id)
     assert "still holds 0-5460" in refusal(cluster_map, give_up)
     empty = attrs.evolve(cluster_map, shards=(attrs.evolve(first, slots=()), *cluster_map.shards[1:]))
     assert "left without a primary" in refusal(empty, give_up)
-    assert "still counts" in refusal(cluster_map, BeginShard(node_id=first.primary_id, shard_id=NEW))
+    assert "still counts" in refusal(cluster_map, CreateShard(node_id=first.primary_id, shard_id=NEW))

@@ -12,13 +12,13 @@ from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
 
 from pycluster.bus.runner.shared_lease import SETTLE_MS, SharedLease, lease_expired_message
 from pycluster.cluster.care.health import NodeHealth
-from pycluster.cluster.charter.changes import PromotePrimary, amend
+from pycluster.cluster.charter.changes import PromotePrimary, apply_changes
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Incarnation
 from pycluster.cluster.host import Host
-from pycluster.cluster.messages.runs import RunData
-from pycluster.cluster.rules import Rules
+from pycluster.cluster.messages.runs import ReplicationState
+from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.votes.leases import LEASE_MS
-from pycluster.cluster.votes.memory import first_memory
+from pycluster.cluster.votes.memory import initial_state
 from pycluster.files.lease_page import PAGE_NAME, LeasePage, read_page
 
 VOTER = "b" * 40
@@ -27,15 +27,15 @@ VOTER = "b" * 40
 def cluster_map_of(*voters: str) -> ClusterMap:
     others = (HostRecord(host_id=digit * 40, bus_host=f"10.0.0.{digit}", bus_port=17000) for digit in "bcd")
     hosts = (HostRecord(host_id=HOST_ID), *others)
-    return attrs.evolve(planned_cluster_map(), voters=voters, voters_before=voters, hosts=hosts)
+    return attrs.evolve(planned_cluster_map(), voters=voters, previous_voters=voters, hosts=hosts)
 
 
 @pytest.mark.parametrize(("voter", "until_ms"), [(HOST_ID, None), (VOTER, 0)])
 def test_only_a_host_that_decides_alone_may_write_without_end(
     tmp_path: Path, voter: str, until_ms: int | None
 ) -> None:
-    rules = Rules(node_timeout_ms=TIMEOUT_MS)
-    host = Host(first_memory(cluster_map_of(voter), HOST_ID), rules, random.Random(1), now_ms=5)
+    rules = FailoverRules(node_timeout_ms=TIMEOUT_MS)
+    host = Host(initial_state(cluster_map_of(voter), HOST_ID), rules, random.Random(1), now_ms=5)
     SharedLease(LeasePage(tmp_path / PAGE_NAME)).update(host, now_ms=5, unix_ms=0)
     assert read_page(tmp_path)[0] == until_ms
 
@@ -69,7 +69,7 @@ def test_a_lease_lasts_no_longer_while_one_may_write_on_that_has_lost_its_shard(
         change = PromotePrimary(
             shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=run, in_sync_set=()
         )
-        return amend(before, [change])[0]
+        return apply_changes(before, [change])[0]
 
     def update(cluster_map: ClusterMap, until_ms: int) -> int | None:
         host = SimpleNamespace(lease_until_ms=until_ms, charter=cluster_map, host_id=HOST_ID, nodes=nodes)
@@ -80,11 +80,11 @@ def test_a_lease_lasts_no_longer_while_one_may_write_on_that_has_lost_its_shard(
     page.write(1_000)
     lease = SharedLease(page)
     led = entered(cluster_map_of(VOTER), run_of(0))
-    nodes.handle_data(run_of(0), RunData(entry_version=led.version))
+    nodes.handle_data(run_of(0), ReplicationState(entry_version=led.version))
     assert update(led, 1_100) == 1_100
     lost = entered(led, run_of(3))
     assert update(lost, 1_200) == 1_100
-    nodes.handle_data(run_of(0), RunData(entry_version=lost.version))
+    nodes.handle_data(run_of(0), ReplicationState(entry_version=lost.version))
     assert update(lost, 1_300) == 1_300
 
 
@@ -124,9 +124,9 @@ def test_a_new_bus_renews_no_lease_before_older_processes_have_said_what_they_kn
     nodes.handle_started(run_of(0), 1, unix_ms=0)
     assert update(1_100) == 1_000
     nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
-    nodes.handle_data(run_of(0), RunData(entry_version=cluster_map.version))
+    nodes.handle_data(run_of(0), ReplicationState(entry_version=cluster_map.version))
     assert update(1_200) == 1_200
     # A process that is started from now on has never owned anything.
-    nodes.handle_ended(run_of(0), unix_ms=0)
+    nodes.handle_exited(run_of(0), unix_ms=0)
     nodes.handle_started(run_of(0, run=2), 2, unix_ms=0)
     assert update(1_300) == 1_300

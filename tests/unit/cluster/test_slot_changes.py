@@ -4,21 +4,21 @@ import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_cluster_map, run_of
 
-from pycluster.cluster.care.charter_view import missed_data, view_of
-from pycluster.cluster.charter.changes import Change, PromotePrimary, amend
+from pycluster.cluster.care.charter_view import build_view, unavailable_shards
+from pycluster.cluster.charter.changes import Change, PromotePrimary, apply_changes
 from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
 from pycluster.cluster.charter.slot_changes import (
+    AbortImport,
     AssignSlots,
     BeginImport,
     CloseSlots,
-    DropImport,
-    EndPause,
-    MoveSlots,
+    CompleteImport,
     OpenSlots,
+    ResumeImportSource,
     UnassignSlots,
 )
 from pycluster.cluster.slots import SlotRange, compress
-from pycluster.cluster.topology import topology_of
+from pycluster.cluster.topology import build_topology
 from pycluster.cluster.view import OpenSlot
 from pycluster.cluster.wire import from_plain, to_plain
 
@@ -27,14 +27,14 @@ MOVED = (SlotRange(100, 199),)
 
 def make(cluster_map: ClusterMap, *changes: Change) -> ClusterMap:
     """The next version, in which all changes are."""
-    changed, refused = amend(cluster_map, changes)
+    changed, refused = apply_changes(cluster_map, changes)
     assert not refused
     return changed
 
 
 def refusal(cluster_map: ClusterMap, change: Change) -> str:
     """Why a change is refused."""
-    same, refused = amend(cluster_map, [change])
+    same, refused = apply_changes(cluster_map, [change])
     assert same is cluster_map
     return refused[0][1]
 
@@ -72,7 +72,11 @@ def test_slots_on_their_way_belong_to_their_source_until_one_change_moves_them()
     assert slots_of(cluster_map.shards[0]) == "0-5460"
     moved = make(
         cluster_map,
-        MoveSlots(shard_id=cluster_map.shards[1].shard_id, number=begun.number, since=begun.since),
+        CompleteImport(
+            shard_id=cluster_map.shards[1].shard_id,
+            import_id=begun.import_id,
+            pause_version=begun.pause_version,
+        ),
     )
     assert [slots_of(shard) for shard in moved.shards[:2]] == ["0-99 200-5460", "100-199 5461-10922"]
     assert moved.shards[1].imports == ()
@@ -81,7 +85,9 @@ def test_slots_on_their_way_belong_to_their_source_until_one_change_moves_them()
 
 def test_a_dropped_import_leaves_the_slots_where_they_are():
     cluster_map = importing()
-    drop = DropImport(shard_id=cluster_map.shards[1].shard_id, number=cluster_map.shards[1].imports[0].number)
+    drop = AbortImport(
+        shard_id=cluster_map.shards[1].shard_id, import_id=cluster_map.shards[1].imports[0].import_id
+    )
     dropped = make(cluster_map, drop)
     assert [shard.slots for shard in dropped.shards] == [shard.slots for shard in cluster_map.shards]
     assert dropped.shards[1].imports == ()
@@ -91,10 +97,12 @@ def test_a_dropped_import_leaves_the_slots_where_they_are():
 def test_slots_do_not_move_by_a_pause_that_has_ended():
     cluster_map = importing()
     target, (begun,) = cluster_map.shards[1], cluster_map.shards[1].imports
-    resumed = make(cluster_map, EndPause(shard_id=target.shard_id, number=begun.number))
-    late = MoveSlots(shard_id=target.shard_id, number=begun.number, since=begun.since)
+    resumed = make(cluster_map, ResumeImportSource(shard_id=target.shard_id, import_id=begun.import_id))
+    late = CompleteImport(
+        shard_id=target.shard_id, import_id=begun.import_id, pause_version=begun.pause_version
+    )
     assert "has gone on in version" in refusal(resumed, late)
-    make(resumed, attrs.evolve(late, since=resumed.version))
+    make(resumed, attrs.evolve(late, pause_version=resumed.version))
 
 
 @pytest.mark.parametrize("index", [0, 3, 1, 4])
@@ -121,9 +129,9 @@ def test_numbers_of_imports_are_never_used_again():
     for _ in range(3):
         cluster_map = make(cluster_map, *begin)
         begun = cluster_map.shards[2].imports
-        numbers |= {each.number for each in begun}
+        numbers |= {each.import_id for each in begun}
         cluster_map = make(
-            cluster_map, *(DropImport(shard_id=third.shard_id, number=each.number) for each in begun)
+            cluster_map, *(AbortImport(shard_id=third.shard_id, import_id=each.import_id) for each in begun)
         )
     assert len(numbers) == 6
 
@@ -139,7 +147,7 @@ def test_slots_that_are_on_their_way_go_nowhere_else():
     )
     assert "not its source's" in refusal(cluster_map, UnassignSlots(slots=(SlotRange(199, 200),)))
     opened = OpenSlots(
-        shard_id=first.shard_id, slots=(OpenSlot(slot=150, other=node_id(2), is_import=False),)
+        shard_id=first.shard_id, slots=(OpenSlot(slot=150, peer_id=node_id(2), is_import=False),)
     )
     assert "slot 150 is on its way twice" in refusal(cluster_map, opened)
 
@@ -176,7 +184,7 @@ def opened_on_both_sides() -> ClusterMap:
             OpenSlots(
                 shard_id=cluster_map.shards[index].shard_id,
                 slots=tuple(
-                    OpenSlot(slot=slot, other=node_id(1 - index), is_import=index == 1) for slot in (7, 8)
+                    OpenSlot(slot=slot, peer_id=node_id(1 - index), is_import=index == 1) for slot in (7, 8)
                 ),
             )
             for index in (0, 1)
@@ -209,7 +217,7 @@ def test_a_slot_that_is_closed_stays_with_its_owner():
 def test_a_slot_is_open_as_an_import_only_where_it_is_not_owned():
     cluster_map = served()
     wrong = OpenSlots(
-        shard_id=cluster_map.shards[0].shard_id, slots=(OpenSlot(slot=7, other=node_id(1), is_import=True),)
+        shard_id=cluster_map.shards[0].shard_id, slots=(OpenSlot(slot=7, peer_id=node_id(1), is_import=True),)
     )
     assert "open the wrong way" in refusal(cluster_map, wrong)
 
@@ -221,10 +229,15 @@ def test_a_shard_may_give_all_its_slots_away():
         cluster_map, BeginImport(shard_id=second.shard_id, source=first.shard_id, slots=first.slots)
     )
     (begun,) = cluster_map.shards[1].imports
-    moved = make(cluster_map, MoveSlots(shard_id=second.shard_id, number=begun.number, since=begun.since))
-    assert (moved.shards[0].slots, moved.shards[0].title) == ((), "no slots")
-    view = view_of(moved, {}, version=1)
-    assert (topology_of(view, node_id(0)).mine, topology_of(view, node_id(1)).mine) == (None, 0)
+    moved = make(
+        cluster_map,
+        CompleteImport(
+            shard_id=second.shard_id, import_id=begun.import_id, pause_version=begun.pause_version
+        ),
+    )
+    assert (moved.shards[0].slots, moved.shards[0].display_name) == ((), "no slots")
+    view = build_view(moved, {}, version=1)
+    assert (build_topology(view, node_id(0)).mine, build_topology(view, node_id(1)).mine) == (None, 0)
 
 
 def test_nobody_misses_a_shard_without_slots():
@@ -232,23 +245,23 @@ def test_nobody_misses_a_shard_without_slots():
     without, served_by_nobody, _ = cluster_map.shards
     cluster_map = make(cluster_map, UnassignSlots(slots=without.slots))
     waits = {without.shard_id: "its files", served_by_nobody.shard_id: "its files"}
-    assert [each.slots for each in missed_data(cluster_map, waits)] == [served_by_nobody.slots]
+    assert [each.slots for each in unavailable_shards(cluster_map, waits)] == [served_by_nobody.slots]
 
 
 def test_both_nodes_of_a_shard_know_which_slots_are_on_their_way_to_it():
-    view = view_of(importing(), {}, version=1)
+    view = build_view(importing(), {}, version=1)
     for index in (1, 4):
-        bitmap = topology_of(view, node_id(index)).importing
+        bitmap = build_topology(view, node_id(index)).importing
         assert bitmap is not None
         bits = int.from_bytes(bitmap, "little")
         assert compress(slot for slot in range(16_384) if bits >> slot & 1) == MOVED
-    assert topology_of(view, node_id(0)).importing == bytes(2048)
+    assert build_topology(view, node_id(0)).importing == bytes(2048)
 
 
 def test_an_open_slot_names_the_endpoint_of_whoever_owns_the_other_shard_now():
     cluster_map = opened_on_both_sides()
     cluster_map = make(cluster_map, entered(3, cluster_map))
-    topology = topology_of(view_of(cluster_map, {}, version=1), node_id(1))
+    topology = build_topology(build_view(cluster_map, {}, version=1), node_id(1))
     (slot, index, is_import), _ = topology.open_slots
     assert (slot, topology.endpoints[index], is_import) == (7, ("127.0.0.1", 7003), True)
 

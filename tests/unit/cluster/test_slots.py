@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, are_normal, compress, key_slot, split_evenly
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, are_normalized, compress, key_slot, split_evenly
 
 
 @pytest.mark.parametrize(
@@ -44,13 +44,13 @@ def test_keys_of_one_tag_share_a_slot(tag: bytes, before: bytes, after: bytes) -
 def test_compressed_ranges_hold_exactly_the_slots(slots: set[int]) -> None:
     ranges = compress(slots)
     assert {slot for run in ranges for slot in run} == slots
-    assert are_normal(ranges)
+    assert are_normalized(ranges)
 
 
 def test_touching_or_overlapping_ranges_are_not_normal() -> None:
-    assert not are_normal((SlotRange(0, 1), SlotRange(2, 3)))
-    assert not are_normal((SlotRange(0, 5), SlotRange(5, 9)))
-    assert not are_normal((SlotRange(8, 9), SlotRange(0, 1)))
+    assert not are_normalized((SlotRange(0, 1), SlotRange(2, 3)))
+    assert not are_normalized((SlotRange(0, 5), SlotRange(5, 9)))
+    assert not are_normalized((SlotRange(8, 9), SlotRange(0, 1)))
 
 
 @pytest.mark.parametrize(("start", "end"), [(-1, 0), (0, SLOT_COUNT), (5, 4)])

@@ -8,12 +8,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from unit.cluster.plans import HOST_ID, planned_cluster_map, planned_view
 
-from pycluster.cluster.votes.memory import Memory, first_memory
+from pycluster.cluster.votes.memory import PersistentState, initial_state
 from pycluster.files import state_format
 from pycluster.files.state_file import StateFile, load
 from pycluster.files.state_format import HEADER_BYTES, StateFileError, ViewState, parse
 
-FIRST = first_memory(planned_cluster_map(), HOST_ID)
+FIRST = initial_state(planned_cluster_map(), HOST_ID)
 
 
 @pytest.fixture
@@ -22,7 +22,7 @@ def version_1_state():
     return (Path(__file__).parents[2] / "data" / "bus-version-1.state").read_bytes()
 
 
-def memory(number: int) -> Memory:
+def memory(number: int) -> PersistentState:
     """The memory of a bus that has started so often."""
     return attrs.evolve(FIRST, incarnation=number)
 
@@ -57,7 +57,7 @@ def test_a_memory_that_has_grown_gets_a_larger_file(path):
     file = StateFile(path)
     file.save(memory(0))
     small = path.stat().st_size
-    large = first_memory(planned_cluster_map(600, 1), HOST_ID)
+    large = initial_state(planned_cluster_map(600, 1), HOST_ID)
     file.save(large)
     assert path.stat().st_size > small
     assert load(path)[1] == large

@@ -5,8 +5,8 @@ import pytest
 from unit.cluster.one_host import TIMEOUT_MS, OneHost
 from unit.cluster.plans import planned_cluster_map, run_id, run_of
 
-from pycluster.cluster.care.handover import Outcome
-from pycluster.cluster.messages.runs import EndsInOrder
+from pycluster.cluster.care.handover import SwitchoverOutcome
+from pycluster.cluster.messages.runs import CleanShutdown
 
 LONG_MS = 60_000
 
@@ -15,9 +15,9 @@ def served(nodes: int = 2, **options: object) -> OneHost:
     """One shard: node 0 owns it, and the copies of the others count."""
     world = OneHost(cluster_map=planned_cluster_map(nodes, nodes - 1), **options)  # type: ignore[arg-type]
     for index in range(nodes):
-        world.start(index, history="a", offset=100, data_version=1)
+        world.start(index, replication_id="a", offset=100, data_version=1)
     for index in range(1, nodes):
-        world.say(index, follows=run_id(0), history="a", offset=100)
+        world.say(index, upstream_run_id=run_id(0), replication_id="a", offset=100)
     if options.get("copies"):
         world.confirm(0)
     world.pass_time(10_000)
@@ -36,7 +36,7 @@ def test_a_copy_that_had_what_the_owner_had_a_second_before_its_end_leads_at_onc
     world = served()
     world.end(0, offset=200, counted=150)
     seal(world, 1, 150)
-    assert world.shard().leader == run_of(1)
+    assert world.shard().primary == run_of(1)
 
 
 def test_for_a_copy_that_did_not_get_on_the_owners_next_run_is_waited_for_while_it_loads() -> None:
@@ -48,17 +48,17 @@ def test_for_a_copy_that_did_not_get_on_the_owners_next_run_is_waited_for_while_
     world.host.nodes.handle_hello(run_of(0, 2), 1, "", 7000, unix_ms=0)
     world.settle()
     world.pass_time(LONG_MS)
-    assert world.shard().leader == run_of(0)
-    world.say(0, run=2, history="a", offset=199, data_version=1)
-    assert world.shard().leader == run_of(0, 2)
+    assert world.shard().primary == run_of(0)
+    world.say(0, run=2, replication_id="a", offset=199, data_version=1)
+    assert world.shard().primary == run_of(0, 2)
 
 
 def test_such_a_copy_leads_if_the_owners_files_have_less_or_nothing() -> None:
     world = served()
     world.end(0, offset=200, counted=150)
     seal(world, 1, 149, data_version=5)
-    world.start(0, run=2, history="b")
-    assert world.shard().leader == run_of(1)
+    world.start(0, run=2, replication_id="b")
+    assert world.shard().primary == run_of(1)
 
 
 def test_copies_are_heard_also_after_a_pause_that_is_longer_than_the_node_timeout() -> None:
@@ -67,13 +67,19 @@ def test_copies_are_heard_also_after_a_pause_that_is_longer_than_the_node_timeou
         # Who has died so soon after it began that its successor has to wait comes back with nothing.
         world.end(*owner, offset=200, counted=180)
         back = (owner[0], owner[1] + 1)
-        world.start(*back, history=f"new {deaths}")
+        world.start(*back, replication_id=f"new {deaths}")
         world.pass_time(1_000 << deaths >> 1)
-        assert world.shard().leader == run_of(*owner)
-        seal(world, copy[0], 150, run=copy[1], history=f"after {deaths}", data_version=5, keys_count=1)
+        assert world.shard().primary == run_of(*owner)
+        seal(world, copy[0], 150, run=copy[1], replication_id=f"after {deaths}", data_version=5, keys_count=1)
         world.pass_time(TIMEOUT_MS)
-        assert world.shard().leader == run_of(*copy)
-        world.say(*back, follows=run_id(*copy), history=f"after {deaths + 1}", offset=150, keys_count=1)
+        assert world.shard().primary == run_of(*copy)
+        world.say(
+            *back,
+            upstream_run_id=run_id(*copy),
+            replication_id=f"after {deaths + 1}",
+            offset=150,
+            keys_count=1,
+        )
         owner, copy = copy, back
 
 
@@ -82,41 +88,41 @@ def test_such_a_copy_leads_if_the_owner_does_not_come_back_in_time() -> None:
     world.end(0, offset=200, counted=150)
     seal(world, 1, 149)
     world.pass_time(TIMEOUT_MS - 1)
-    assert world.shard().leader == run_of(0)
+    assert world.shard().primary == run_of(0)
     world.pass_time(1)
-    assert world.shard().leader == run_of(1)
+    assert world.shard().primary == run_of(1)
 
 
 def test_who_has_all_its_data_in_a_file_is_waited_for_unless_a_copy_has_it_too() -> None:
     for offset, leader in ((199, run_of(0)), (200, run_of(1))):
         world = served()
-        world.host.nodes.handle_order(run_of(0), EndsInOrder(offset=200, is_kept=True))
+        world.host.nodes.handle_clean_shutdown(run_of(0), CleanShutdown(offset=200, is_persisted=True))
         world.end(0, offset=200, counted=100)
         seal(world, 1, offset)
         world.pass_time(LONG_MS)
-        assert world.shard().leader == leader
+        assert world.shard().primary == leader
 
 
 def test_a_person_can_have_a_copy_lead_that_has_less() -> None:
     world = served()
-    world.host.nodes.handle_order(run_of(0), EndsInOrder(offset=200, is_kept=True))
+    world.host.nodes.handle_clean_shutdown(run_of(0), CleanShutdown(offset=200, is_persisted=True))
     world.end(0, offset=200, counted=100)
     seal(world, 1, 50)
     shard_id = world.shard().shard_id
     switchover = world.host.begin_handover(shard_id, run_of(1).node_id, is_forced=True, now_ms=world.now_ms)
     world.pass_time(100)
     assert switchover is not None
-    assert (world.shard().leader, switchover.outcome) == (run_of(1), Outcome.DONE)
+    assert (world.shard().primary, switchover.outcome) == (run_of(1), SwitchoverOutcome.DONE)
 
 
 def test_who_refuses_writes_leads_only_if_no_other_copy_counts() -> None:
     for other, leader in ((150, run_of(2)), (149, run_of(1))):
         world = served(3)
         world.end(0, offset=200, counted=150)
-        seal(world, 1, 200, refuses="its disk is full")
+        seal(world, 1, 200, write_error="its disk is full")
         seal(world, 2, other)
         world.pass_time(100)
-        assert world.shard().leader == leader
+        assert world.shard().primary == leader
 
 
 def test_a_replica_with_no_failover_leaves_the_shard_to_another_copy_or_to_the_owners_next_run() -> None:
@@ -125,15 +131,15 @@ def test_a_replica_with_no_failover_leaves_the_shard_to_another_copy_or_to_the_o
     seal(world, 1, 200, no_failover=True)
     seal(world, 2, 150)
     world.pass_time(100)
-    assert world.shard().leader == run_of(2)
+    assert world.shard().primary == run_of(2)
     world = served()
     world.end(0, offset=200, counted=150)
     seal(world, 1, 200, no_failover=True)
     world.pass_time(LONG_MS)
-    assert world.shard().leader == run_of(0)
+    assert world.shard().primary == run_of(0)
     assert "cluster-replica-no-failover" in world.host.waits[world.shard().shard_id]
-    world.start(0, run=2, history="b")
-    assert world.shard().leader == run_of(0, 2)
+    world.start(0, run=2, replication_id="b")
+    assert world.shard().primary == run_of(0, 2)
 
 
 def test_it_leads_when_it_is_let_or_a_person_wants_it_to() -> None:
@@ -148,41 +154,44 @@ def test_it_leads_when_it_is_let_or_a_person_wants_it_to() -> None:
             world.pass_time(100)
         else:
             seal(world, 1, 200)
-        assert world.shard().leader == run_of(1)
+        assert world.shard().primary == run_of(1)
 
 
 def test_an_owner_without_confirmed_writes_does_not_replace_a_replica_that_may_not_lead() -> None:
     world = served(copies=1)
     world.end(0, offset=200, counted=200)
     seal(world, 1, 200, no_failover=True, data_version=1)
-    world.start(0, run=2, history="b")
+    world.start(0, run=2, replication_id="b")
     world.pass_time(LONG_MS)
-    assert world.shard().leader == run_of(0)
+    assert world.shard().primary == run_of(0)
     seal(world, 1, 200)
-    assert world.shard().leader == run_of(1)
+    assert world.shard().primary == run_of(1)
 
 
 def test_only_a_person_has_an_owner_hand_over_to_a_replica_with_no_failover() -> None:
-    for target, leader, outcome in ((None, 0, Outcome.BARRED), (run_of(1).node_id, 1, Outcome.DONE)):
+    for target, leader, outcome in (
+        (None, 0, SwitchoverOutcome.BARRED),
+        (run_of(1).node_id, 1, SwitchoverOutcome.DONE),
+    ):
         world = served()
-        world.say(1, follows=run_id(0), history="a", offset=100, no_failover=True)
+        world.say(1, upstream_run_id=run_id(0), replication_id="a", offset=100, no_failover=True)
         switchover = world.host.begin_handover(world.shard().shard_id, target, now_ms=world.now_ms)
         if target is not None:
             world.pass_time(10)
-            world.say(0, history="a", offset=100, pause=world.shard().entry_version)
+            world.say(0, replication_id="a", offset=100, pause_version=world.shard().entry_version)
             seal(world, 1, 100, no_failover=True)
         assert switchover is not None
-        assert (world.shard().leader, switchover.outcome) == (run_of(leader), outcome)
+        assert (world.shard().primary, switchover.outcome) == (run_of(leader), outcome)
 
 
 def test_an_owner_goes_on_if_its_only_copy_says_in_the_end_that_it_would_refuse_writes() -> None:
     world = served()
     switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.pass_time(10)
-    world.say(0, history="a", offset=100, pause=world.shard().entry_version)
-    seal(world, 1, 100, refuses="its disk is full")
+    world.say(0, replication_id="a", offset=100, pause_version=world.shard().entry_version)
+    seal(world, 1, 100, write_error="its disk is full")
     assert switchover is not None
-    assert (world.shard().leader, switchover.outcome) == (run_of(0), Outcome.REFUSES)
+    assert (world.shard().primary, switchover.outcome) == (run_of(0), SwitchoverOutcome.REFUSES_WRITES)
 
 
 def test_in_acknowledged_mode_one_of_the_killed_nodes_that_have_a_write_is_waited_for() -> None:
@@ -192,9 +201,9 @@ def test_in_acknowledged_mode_one_of_the_killed_nodes_that_have_a_write_is_waite
     world.end(1, offset=200, counted=200)
     seal(world, 2, 150)
     world.pass_time(LONG_MS)
-    assert world.shard().leader == run_of(0)
-    world.start(1, run=2, history="a", offset=190, data_version=1)
-    assert world.shard().leader == run_of(1, 2)
+    assert world.shard().primary == run_of(0)
+    world.start(1, run=2, replication_id="a", offset=190, data_version=1)
+    assert world.shard().primary == run_of(1, 2)
     assert world.shard().in_sync_set == ()
 
 
@@ -203,25 +212,27 @@ def test_in_acknowledged_mode_a_copy_that_has_all_leads_though_others_are_gone()
     world.end(0, offset=200, counted=200)
     world.end(1)
     seal(world, 2, 200)
-    assert world.shard().leader == run_of(2)
+    assert world.shard().primary == run_of(2)
 
 
 def test_in_acknowledged_mode_files_with_more_than_a_whole_copy_lead() -> None:
     """The writes between were confirmed to clients who asked for no copy, or to nobody."""
     world = served(3, copies=1)
     world.end(0, offset=200, counted=200)
-    world.start(0, run=2, history="a", offset=180, data_version=1)
+    world.start(0, run=2, replication_id="a", offset=180, data_version=1)
     seal(world, 1, 100)
     seal(world, 2, 150)
-    assert world.shard().leader == run_of(0, 2)
+    assert world.shard().primary == run_of(0, 2)
 
 
 def test_files_of_a_later_owner_lead_though_they_are_empty_and_their_times_lie() -> None:
     world = served()
     again = OneHost(cluster_map=world.host.cluster_map)
-    again.start(1, run=2, history="a", offset=900, data_version=3, keys_count=100, written_unix_ms=10**12)
-    again.start(0, run=2, history="b", offset=950, data_version=7)
-    assert again.shard().leader == run_of(0, 2)
+    again.start(
+        1, run=2, replication_id="a", offset=900, data_version=3, keys_count=100, written_unix_ms=10**12
+    )
+    again.start(0, run=2, replication_id="b", offset=950, data_version=7)
+    assert again.shard().primary == run_of(0, 2)
 
 
 def test_who_counted_no_more_leads_if_the_owners_files_are_older_than_its_own() -> None:
@@ -230,22 +241,22 @@ def test_who_counted_no_more_leads_if_the_owners_files_are_older_than_its_own() 
     cluster_map = world.host.cluster_map
     alone = attrs.evolve(world.shard(), in_sync_set=())
     again = OneHost(cluster_map=attrs.evolve(cluster_map, shards=(alone,)))
-    again.start(0, run=2, history="a", offset=10, data_version=2)
-    assert again.shard().leader == run_of(0)
-    again.start(1, run=2, history="a", offset=90, data_version=2)
-    assert again.shard().leader == run_of(1, 2)
+    again.start(0, run=2, replication_id="a", offset=10, data_version=2)
+    assert again.shard().primary == run_of(0)
+    again.start(1, run=2, replication_id="a", offset=90, data_version=2)
+    assert again.shard().primary == run_of(1, 2)
 
 
 @pytest.mark.parametrize("is_flapping", [False, True])
 def test_a_link_that_flaps_without_getting_on_counts_no_more_after_a_while(is_flapping) -> None:
     world = served()
-    world.say(0, history="a", offset=500, counting=())
+    world.say(0, replication_id="a", offset=500, up_to_date_replicas=())
     for number in range(2 * TIMEOUT_MS // 100):
         follows = run_id(0) if is_flapping and number % 2 else None
-        world.say(1, follows=follows, history="a", offset=100)
+        world.say(1, upstream_run_id=follows, replication_id="a", offset=100)
         world.pass_time(100)
     assert world.shard().in_sync_set == ()
-    world.say(1, follows=run_id(0), history="a", offset=500)
+    world.say(1, upstream_run_id=run_id(0), replication_id="a", offset=500)
     assert world.shard().in_sync_set == ()
-    world.say(0, history="a", offset=500, counting=(run_id(1),))
+    world.say(0, replication_id="a", offset=500, up_to_date_replicas=(run_id(1),))
     assert world.shard().in_sync_set == (run_of(1),)

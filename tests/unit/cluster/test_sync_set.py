@@ -8,7 +8,7 @@ from pycluster.cluster.care.sync_set import InSyncSetTracker
 from pycluster.cluster.charter.changes import ChangeInSyncSet
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Incarnation, ShardRecord
 from pycluster.cluster.messages.peers import HostReport
-from pycluster.cluster.messages.runs import IncarnationReport, NodeDirective, RunData
+from pycluster.cluster.messages.runs import IncarnationReport, NodeDirective, ReplicationState
 from pycluster.supervisor.look.host_notes import confirmed_at_home
 
 FAR = "f" * 40
@@ -33,21 +33,23 @@ def decide(
     """What is to be done while the owner says that all copies have everything."""
     (shard,), runs = cluster_map.shards, IncarnationTable()
     there = [run_of(1)] if ended else [run_of(1), run_of(2)]
-    following = {run: RunData(follows=run_id(0)) for run in there}
+    following = {run: ReplicationState(upstream_run_id=run_id(0)) for run in there}
     for host_id, nodes in ((HOST_ID, (run_of(0), run_of(1))), (FAR, (run_of(2),))):
         reports = tuple(
-            IncarnationReport(incarnation=run, is_connected=True, data=following.get(run, RunData()))
+            IncarnationReport(incarnation=run, is_connected=True, data=following.get(run, ReplicationState()))
             for run in nodes
         )
         gone = (run_of(2),) if ended and host_id == FAR else ()
-        runs.handle_report(host_id, HostReport(number=1, incarnations=() if gone else reports, ended=gone))
+        runs.handle_report(host_id, HostReport(seq=1, incarnations=() if gone else reports, exited=gone))
     members = cluster_map.members_by_shard[shard.shard_id]
-    return InSyncSetTracker().decide(shard, runs, members, ack_replicas=copies, absent_ms=3_000, now_ms=0)
+    return InSyncSetTracker().decide(
+        shard, runs, members, ack_replicas=copies, lag_timeout_ms=3_000, now_ms=0
+    )
 
 
 def test_those_on_other_hosts_confirm_alone_while_there_are_enough() -> None:
     assert decide(spread(run_of(1), run_of(2)), 1) == NodeDirective(
-        incarnation=run_of(0), copies=(run_id(2),)
+        incarnation=run_of(0), proposed_in_sync_set=(run_id(2),)
     )
     assert decide(spread(run_of(2)), 1) is None
     assert decide(spread(run_of(1), run_of(2)), 2) is None
@@ -55,7 +57,7 @@ def test_those_on_other_hosts_confirm_alone_while_there_are_enough() -> None:
 
 def test_the_one_beside_the_owner_takes_the_place_of_one_that_has_ended() -> None:
     assert decide(spread(run_of(2)), 1, ended=True) == NodeDirective(
-        incarnation=run_of(0), copies=(run_id(1),)
+        incarnation=run_of(0), proposed_in_sync_set=(run_id(1),)
     )
 
 
@@ -75,7 +77,7 @@ def test_last_in_sync_replica_may_leave_only_a_shard_without_data() -> None:
 
     def decide_for(shard: ShardRecord) -> ChangeInSyncSet | NodeDirective | None:
         return InSyncSetTracker().decide(
-            shard, runs, cluster_map.members, ack_replicas=1, absent_ms=3_000, now_ms=0, leaving=leaving
+            shard, runs, cluster_map.members, ack_replicas=1, lag_timeout_ms=3_000, now_ms=0, leaving=leaving
         )
 
     assert decide_for(shard) is None

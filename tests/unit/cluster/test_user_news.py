@@ -3,27 +3,27 @@
 from unit.cluster.plans import node_id, planned_cluster_map
 
 from pycluster.bus.requests.user_news import COMMIT_WINDOW_MS, ValidatedChanges
-from pycluster.cluster.charter.changes import amend
+from pycluster.cluster.charter.changes import apply_changes
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 
 BEFORE = planned_cluster_map()
 CHANGE = ChangeSettings(since=0, given={"user ada": "off"})
-AFTER, _ = amend(BEFORE, [CHANGE])
+AFTER, _ = apply_changes(BEFORE, [CHANGE])
 
 
 def test_other_settings_are_no_news_of_users() -> None:
-    later, _ = amend(AFTER, [ChangeSettings(since=AFTER.common.version, given={"hz": "20"})])
+    later, _ = apply_changes(AFTER, [ChangeSettings(since=AFTER.settings.version, given={"hz": "20"})])
     assert ValidatedChanges().user_update(None, BEFORE, node_id(0), now_ms=0) is None
-    assert ValidatedChanges().user_update(AFTER.common, later, node_id(0), now_ms=0) is None
+    assert ValidatedChanges().user_update(AFTER.settings, later, node_id(0), now_ms=0) is None
 
 
 def test_news_are_late_unless_the_host_was_asked_about_this_change_just_now() -> None:
     def is_late(change: ChangeSettings, *, now_ms: int = 0, is_new_node: bool = False) -> bool:
         tried = ValidatedChanges()
         tried.record(change, now_ms=0)
-        news = tried.user_update(None if is_new_node else BEFORE.common, AFTER, node_id(0), now_ms=now_ms)
+        news = tried.user_update(None if is_new_node else BEFORE.settings, AFTER, node_id(0), now_ms=now_ms)
         assert news is not None
-        return news.is_late
+        return news.missed_change
 
     assert not is_late(CHANGE)
     assert is_late(CHANGE, now_ms=COMMIT_WINDOW_MS + 1)

@@ -4,7 +4,7 @@ import attrs
 import pytest
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
 
-from pycluster.cluster.charter.amendment import amended, amendment_of
+from pycluster.cluster.charter.amendment import apply_delta, compute_delta
 from pycluster.cluster.charter.changes import (
     AddHost,
     Change,
@@ -12,18 +12,18 @@ from pycluster.cluster.charter.changes import (
     ChangeMemberAddress,
     ChangeVoter,
     PromotePrimary,
-    SetHostOut,
-    amend,
+    SetHostFenced,
+    apply_changes,
 )
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.charter.member_changes import AddMember, RemoveMember
 from pycluster.cluster.messages.local import decode, encode
-from pycluster.cluster.messages.peers import CharterAmended, CharterMissing, CharterNews
+from pycluster.cluster.messages.peers import CommittedDelta, CommittedMap, MapRequest
 from pycluster.cluster.votes.outbox import Outbox
-from pycluster.cluster.votes.versions import KEPT_MAX, Versions
+from pycluster.cluster.votes.versions import RETAINED_VERSIONS_MAX, MapDistributor
 
 OTHER = "b" * 40
-CLUSTER_MAP = amend(planned_cluster_map(), [AddHost(host=HostRecord(host_id=OTHER))])[0]
+CLUSTER_MAP = apply_changes(planned_cluster_map(), [AddHost(host=HostRecord(host_id=OTHER))])[0]
 FIRST = CLUSTER_MAP.shards[0]
 
 
@@ -33,7 +33,7 @@ def entered(cluster_map: ClusterMap, run: int) -> ClusterMap:
     change = PromotePrimary(
         shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=run_of(0, run)
     )
-    changed, refused = amend(cluster_map, [change])
+    changed, refused = apply_changes(cluster_map, [change])
     assert not refused
     return changed
 
@@ -43,14 +43,14 @@ class Host:
 
     def __init__(self, host_id: str, cluster_map: ClusterMap) -> None:
         self.cluster_map, self.outbox = cluster_map, Outbox()
-        self.versions = Versions(host_id, cluster_map, self.outbox)
+        self.versions = MapDistributor(host_id, cluster_map, self.outbox)
 
     def follow(self, cluster_map: ClusterMap) -> None:
         self.cluster_map = cluster_map
-        self.versions.enter(cluster_map)
+        self.versions.record(cluster_map)
 
     def said(self) -> list[object]:
-        return [each.message for each in self.outbox.take_free()]
+        return [each.message for each in self.outbox.take_ready()]
 
 
 @pytest.mark.parametrize(
@@ -62,67 +62,67 @@ class Host:
         AddMember(member=attrs.evolve(CLUSTER_MAP.members[0], node_id=node_id(9), shard_id="5" * 40)),
         RemoveMember(node_id=node_id(4)),
         AddHost(host=HostRecord(host_id="d" * 40)),
-        SetHostOut(host_id=OTHER, is_out=True),
-        ChangeVoter(host_id=OTHER, votes=True),
+        SetHostFenced(host_id=OTHER, is_fenced=True),
+        ChangeVoter(host_id=OTHER, is_voter=True),
     ],
     ids=lambda change: type(change).__name__,
 )
 def test_what_has_changed_makes_the_same_version_on_another_host(change: Change) -> None:
-    newer, refused = amend(CLUSTER_MAP, [change])
+    newer, refused = apply_changes(CLUSTER_MAP, [change])
     assert not refused
-    message = CharterAmended(amendment=amendment_of(CLUSTER_MAP, newer))
+    message = CommittedDelta(delta=compute_delta(CLUSTER_MAP, newer))
     assert decode(encode(message)) == message
-    assert amended(CLUSTER_MAP, message.amendment) == newer
+    assert apply_delta(CLUSTER_MAP, message.delta) == newer
 
 
 def test_a_charter_that_is_not_the_one_before_is_not_changed() -> None:
-    with_another_host, _ = amend(CLUSTER_MAP, [AddHost(host=HostRecord(host_id="d" * 40))])
-    assert amended(CLUSTER_MAP, amendment_of(with_another_host, entered(with_another_host, 1))) is None
+    with_another_host, _ = apply_changes(CLUSTER_MAP, [AddHost(host=HostRecord(host_id="d" * 40))])
+    assert apply_delta(CLUSTER_MAP, compute_delta(with_another_host, entered(with_another_host, 1))) is None
 
 
 def test_hosts_hear_what_a_version_changes() -> None:
     teller, listener = Host(HOST_ID, CLUSTER_MAP), Host(OTHER, CLUSTER_MAP)
     teller.follow(entered(CLUSTER_MAP, 1))
-    teller.versions.announce()
+    teller.versions.broadcast()
     (news,) = teller.said()
-    assert isinstance(news, CharterAmended)
-    assert listener.versions.amended(HOST_ID, news.amendment) == teller.cluster_map
+    assert isinstance(news, CommittedDelta)
+    assert listener.versions.handle_delta(HOST_ID, news.delta) == teller.cluster_map
     assert listener.said() == []
 
 
 def test_who_has_missed_a_version_asks_for_what_it_lacks() -> None:
     teller, listener = Host(HOST_ID, CLUSTER_MAP), Host(OTHER, CLUSTER_MAP)
     teller.follow(entered(CLUSTER_MAP, 1))
-    joined = amend(teller.cluster_map, [AddHost(host=HostRecord(host_id="d" * 40))])[0]
+    joined = apply_changes(teller.cluster_map, [AddHost(host=HostRecord(host_id="d" * 40))])[0]
     teller.follow(joined)
-    teller.versions.announce()
+    teller.versions.broadcast()
     news = teller.said()[0]
-    assert isinstance(news, CharterAmended)
-    assert listener.versions.amended(HOST_ID, news.amendment) is None
-    assert listener.said() == [CharterMissing(version=CLUSTER_MAP.version)]
-    teller.versions.update(OTHER, CLUSTER_MAP.version)
+    assert isinstance(news, CommittedDelta)
+    assert listener.versions.handle_delta(HOST_ID, news.delta) is None
+    assert listener.said() == [MapRequest(version=CLUSTER_MAP.version)]
+    teller.versions.catch_up(OTHER, CLUSTER_MAP.version)
     (news,) = teller.said()
-    assert isinstance(news, CharterAmended)
-    assert listener.versions.amended(HOST_ID, news.amendment) == joined
+    assert isinstance(news, CommittedDelta)
+    assert listener.versions.handle_delta(HOST_ID, news.delta) == joined
 
 
 def test_who_has_had_another_version_or_is_far_behind_is_told_the_whole() -> None:
     teller = Host(HOST_ID, CLUSTER_MAP)
     astray = Host(OTHER, attrs.evolve(CLUSTER_MAP, members=CLUSTER_MAP.members[::-1]))
-    for run in range(1, KEPT_MAX + 1):
-        teller.versions.announce()
+    for run in range(1, RETAINED_VERSIONS_MAX + 1):
+        teller.versions.broadcast()
         teller.follow(entered(teller.cluster_map, run))
     teller.said()
-    assert astray.versions.amended(HOST_ID, amendment_of(CLUSTER_MAP, entered(CLUSTER_MAP, 1))) is None
-    assert astray.said() == [CharterMissing(version=0)]
+    assert astray.versions.handle_delta(HOST_ID, compute_delta(CLUSTER_MAP, entered(CLUSTER_MAP, 1))) is None
+    assert astray.said() == [MapRequest(version=0)]
     for version in (0, CLUSTER_MAP.version):
-        teller.versions.update(OTHER, version)
-    assert teller.said() == [CharterNews(cluster_map=teller.cluster_map)] * 2
+        teller.versions.catch_up(OTHER, version)
+    assert teller.said() == [CommittedMap(cluster_map=teller.cluster_map)] * 2
 
 
 def test_a_host_of_the_first_release_is_told_the_whole() -> None:
     teller = Host(HOST_ID, CLUSTER_MAP)
     teller.follow(entered(CLUSTER_MAP, 1))
-    teller.versions.announce()
-    (envelope,) = teller.outbox.take_free()
-    assert envelope.otherwise == CharterNews(cluster_map=teller.cluster_map)
+    teller.versions.broadcast()
+    (envelope,) = teller.outbox.take_ready()
+    assert envelope.fallback == CommittedMap(cluster_map=teller.cluster_map)

@@ -4,9 +4,9 @@ import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_view
 
-from pycluster.cluster.messages.known_view import KnownView
+from pycluster.cluster.messages.known_view import CachedView
 from pycluster.cluster.messages.local import NodeWelcome, TopologyUpdate, ViewPart, decode
-from pycluster.cluster.messages.published import PART_NODES, Published
+from pycluster.cluster.messages.published import NODES_PER_FRAME, PublishedView
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, Health, Role, UnknownNodeError
 from pycluster.runtime.frames import FrameDecoder
@@ -79,7 +79,7 @@ def test_owners_are_in_the_order_of_their_slots() -> None:
     emptied = view.with_node(attrs.evolve(first, slots=())).with_node(attrs.evolve(last, slots=()))
     swapped = emptied.with_node(attrs.evolve(first, slots=last.slots))
     swapped = swapped.with_node(attrs.evolve(last, slots=first.slots))
-    assert [owner.node_id for owner in swapped.owners] == [node_id(2), node_id(1), node_id(0)]
+    assert [owner.node_id for owner in swapped.slot_owners] == [node_id(2), node_id(1), node_id(0)]
 
 
 def test_coverage_is_lost_with_a_failed_owner_but_not_with_a_suspected_one() -> None:
@@ -100,13 +100,13 @@ def test_an_unknown_node_is_named() -> None:
 def test_a_large_view_comes_in_parts_that_are_the_whole_together() -> None:
     view = planned_view(100, 1)
     decoder = FrameDecoder()
-    decoder.feed(Published(view).welcome)
+    decoder.feed(PublishedView(view).welcome_frames)
     messages = [decode(frame) for frame in iter(decoder.next_frame, None)]
     *parts, welcome = messages
     assert isinstance(welcome, NodeWelcome)
     nodes = [node for part in parts if isinstance(part, ViewPart) for node in part.nodes]
     assert attrs.evolve(welcome.view, nodes=(*nodes, *welcome.view.nodes)) == view
-    assert max(len(nodes) / len(parts), len(welcome.view.nodes)) <= PART_NODES
+    assert max(len(nodes) / len(parts), len(welcome.view.nodes)) <= NODES_PER_FRAME
 
 
 def test_who_knows_an_older_view_hears_who_has_joined_and_who_has_left() -> None:
@@ -115,10 +115,10 @@ def test_who_knows_an_older_view_hears_who_has_joined_and_who_has_left() -> None
     nodes = (*before.nodes[:4], before.nodes[5], newcomer)
     after = attrs.evolve(before, version=before.version + 1, nodes=nodes)
     decoder = FrameDecoder()
-    decoder.feed(Published(after).since(before))
+    decoder.feed(PublishedView(after).update_frame_since(before))
     update = decode(decoder.next_frame() or {})
     assert isinstance(update, TopologyUpdate)
-    assert (update.nodes, update.gone) == ((newcomer,), (node_id(4),))
-    known = KnownView(before)
+    assert (update.nodes, update.removed) == ((newcomer,), (node_id(4),))
+    known = CachedView(before)
     assert known.update(update)
     assert known.view == after

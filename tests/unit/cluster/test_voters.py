@@ -6,55 +6,60 @@ from unit.cluster.plans import HOST_ID, planned_cluster_map
 
 from pycluster.cluster.charter.changes import Change, ChangeVoter
 from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
-from pycluster.cluster.charter.voters import ABSENT_MS, LOOK_MS, VoterKeeper, wanted_count
+from pycluster.cluster.charter.voters import (
+    CHECK_INTERVAL_MS,
+    REPLACE_AFTER_MS,
+    VoterSelector,
+    desired_voter_count,
+)
 
 OTHERS = tuple(digit * 40 for digit in "bcdef")
 
 
 def cluster_map_of(hosts: int, *voters: HostId) -> ClusterMap:
     records = tuple(HostRecord(host_id=host_id) for host_id in (HOST_ID, *OTHERS)[:hosts])
-    return attrs.evolve(planned_cluster_map(), hosts=records, voters=voters, voters_before=voters)
+    return attrs.evolve(planned_cluster_map(), hosts=records, voters=voters, previous_voters=voters)
 
 
 def decide(cluster_map: ClusterMap, *present: HostId, now_ms: int = 10_000) -> Change | None:
-    keeper = VoterKeeper()
+    keeper = VoterSelector()
     for host_id in present:
-        keeper.handle_answer(host_id, now_ms=now_ms)
+        keeper.record_contact(host_id, now_ms=now_ms)
     return keeper.decide(cluster_map, HOST_ID, now_ms=now_ms)
 
 
 @pytest.mark.parametrize(("hosts", "voters"), [(1, 1), (2, 1), (3, 3), (4, 3), (5, 5), (6, 5), (125, 5)])
 def test_an_odd_number_of_hosts_votes(hosts: int, voters: int) -> None:
-    assert wanted_count(hosts) == voters
+    assert desired_voter_count(hosts) == voters
 
 
 def test_the_second_of_three_voters_is_added_when_the_third_is_at_hand() -> None:
     cluster_map = cluster_map_of(3, HOST_ID)
     assert decide(cluster_map) is None
     assert decide(cluster_map, OTHERS[0]) is None
-    assert decide(cluster_map, OTHERS[0], OTHERS[1]) == ChangeVoter(host_id=OTHERS[0], votes=True)
+    assert decide(cluster_map, OTHERS[0], OTHERS[1]) == ChangeVoter(host_id=OTHERS[0], is_voter=True)
 
 
 def test_a_host_that_is_out_is_not_asked_to_vote() -> None:
     cluster_map = cluster_map_of(3, HOST_ID, OTHERS[0])
-    hosts = (*cluster_map.hosts[:2], attrs.evolve(cluster_map.hosts[2], is_out=True))
-    assert decide(cluster_map, OTHERS[0], OTHERS[1]) == ChangeVoter(host_id=OTHERS[1], votes=True)
+    hosts = (*cluster_map.hosts[:2], attrs.evolve(cluster_map.hosts[2], is_fenced=True))
+    assert decide(cluster_map, OTHERS[0], OTHERS[1]) == ChangeVoter(host_id=OTHERS[1], is_voter=True)
     assert decide(attrs.evolve(cluster_map, hosts=hosts), OTHERS[0], OTHERS[1]) is None
 
 
 def test_of_too_many_voters_the_coordinator_stays() -> None:
-    leaving = ChangeVoter(host_id=OTHERS[0], votes=False)
+    leaving = ChangeVoter(host_id=OTHERS[0], is_voter=False)
     assert decide(cluster_map_of(2, HOST_ID, OTHERS[0]), OTHERS[0]) == leaving
 
 
 def test_who_is_away_for_long_votes_no_more_if_another_can() -> None:
-    for hosts, wanted in ((4, ChangeVoter(host_id=OTHERS[1], votes=False)), (3, None)):
+    for hosts, wanted in ((4, ChangeVoter(host_id=OTHERS[1], is_voter=False)), (3, None)):
         cluster_map = cluster_map_of(hosts, HOST_ID, *OTHERS[:2])
-        keeper, now_ms = VoterKeeper(), 0
-        while now_ms < ABSENT_MS:
+        keeper, now_ms = VoterSelector(), 0
+        while now_ms < REPLACE_AFTER_MS:
             for host_id in (OTHERS[0], OTHERS[2]):
-                keeper.handle_answer(host_id, now_ms=now_ms)
+                keeper.record_contact(host_id, now_ms=now_ms)
             assert keeper.decide(cluster_map, HOST_ID, now_ms=now_ms) is None
-            now_ms += LOOK_MS
-        keeper.handle_answer(OTHERS[2], now_ms=now_ms)
+            now_ms += CHECK_INTERVAL_MS
+        keeper.record_contact(OTHERS[2], now_ms=now_ms)
         assert keeper.decide(cluster_map, HOST_ID, now_ms=now_ms) == wanted

@@ -14,7 +14,7 @@ import pytest
 from pycluster.cluster import messages
 from pycluster.cluster.messages import local
 from pycluster.cluster.view import ClusterView
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.votes.memory import PersistentState
 from pycluster.cluster.wire import from_plain, to_plain
 
 SAMPLES = {
@@ -23,7 +23,7 @@ SAMPLES = {
         str.split, (Path(__file__).parents[2] / "data/wire-36cf50a3.txt").read_text().splitlines()
     )
 }
-STORED_RECORDS = {"bus.state": Memory, "view": ClusterView}
+STORED_RECORDS = {"bus.state": PersistentState, "view": ClusterView}
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -13,26 +13,36 @@ from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.plans import hello, planned_view, run_of
 
 from pycluster.cluster.charter.rebalancing import Transfer
-from pycluster.cluster.messages.known_view import KnownView
+from pycluster.cluster.messages.known_view import CachedView
 from pycluster.cluster.messages.local import (
     HelloRefused,
     NodeHello,
-    NodeStatus,
+    NodeStats,
     NodeWelcome,
     TopologyUpdate,
     ViewPart,
     decode,
     encode,
 )
-from pycluster.cluster.messages.pubsub import FromBus, PeerGone, SubscriptionsCheck, SubscriptionsHeard
+from pycluster.cluster.messages.pubsub import (
+    FromBus,
+    PeerDisconnected,
+    SubscriptionBarrier,
+    SubscriptionBarrierAck,
+)
 from pycluster.cluster.messages.requests import (
     CancelTransfer,
-    RequestEnded,
+    RequestDone,
     TransferProgress,
     TransferSlots,
     TransferState,
 )
-from pycluster.cluster.messages.runs import ExportDirective, NodeData, NodeDirective, RunData
+from pycluster.cluster.messages.runs import (
+    ExportDirective,
+    NodeDirective,
+    ReplicationState,
+    ReplicationStateUpdate,
+)
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, Health
 from pycluster.node.member import bus_link
@@ -47,8 +57,8 @@ UPDATE = TopologyUpdate(
     current_epoch=NEWER.current_epoch,
     nodes=(NEWER.nodes[1],),
 )
-FIGURES = NodeStatus(keys_count=1, memory_used_bytes=2, clients_count=3)
-DATA = RunData(offset=5)
+FIGURES = NodeStats(keys_count=1, memory_used_bytes=2, clients_count=3)
+DATA = ReplicationState(offset=5)
 
 Talk = Callable[[FrameStream], Awaitable[None]]
 
@@ -58,11 +68,11 @@ class RecordingMember:
 
     def __init__(self) -> None:
         self.hello: NodeHello = hello(0)
-        self.status: NodeStatus = FIGURES
+        self.status: NodeStats = FIGURES
         self._send, self.views = trio.open_memory_channel[ClusterView](100)
 
     def apply(self, view: ClusterView) -> None:
-        self._known = KnownView(view)
+        self._known = CachedView(view)
         self._send.send_nowait(view)
 
     def update(self, update: TopologyUpdate) -> None:
@@ -122,7 +132,7 @@ class LoadedCopy:
         self.changed = trio.Event()
         self._send, self.directives = trio.open_memory_channel[NodeDirective | ExportDirective](10)
 
-    def data(self) -> RunData:
+    def data(self) -> ReplicationState:
         return DATA
 
     def handle_directive(self, directive: NodeDirective | ExportDirective) -> None:
@@ -163,13 +173,13 @@ async def test_a_copy_is_reported_and_hears_what_is_wanted_of_it(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
     reported = trio.Event()
-    directive = NodeDirective(incarnation=run_of(0), seal=7)
+    directive = NodeDirective(incarnation=run_of(0), fence_version=7)
 
     async def bus(frames: FrameStream) -> None:
         await receive(frames)
         await frames.send(encode(NodeWelcome(view=VIEW)))
         await frames.send(encode(directive))
-        while await receive(frames) != NodeData(data=DATA):
+        while await receive(frames) != ReplicationStateUpdate(data=DATA):
             pass
         reported.set()
         await trio.sleep_forever()
@@ -210,7 +220,7 @@ async def test_a_node_tells_how_it_is_doing_again_and_again(
         await receive(frames)
         await frames.send(encode(NodeWelcome(view=VIEW)))
         while True:
-            if isinstance(message := await receive(frames), NodeStatus):
+            if isinstance(message := await receive(frames), NodeStats):
                 await told.send(message)
 
     with trio.fail_after(WAIT_TIMEOUT_S):
@@ -335,9 +345,9 @@ async def test_what_the_bus_says_of_pub_sub_is_handed_on(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
     said = [
-        PeerGone(node_id="b" * 40),
-        SubscriptionsCheck(number=1),
-        SubscriptionsHeard(number=1),
+        PeerDisconnected(node_id="b" * 40),
+        SubscriptionBarrier(number=1),
+        SubscriptionBarrierAck(number=1),
     ]
     pubsub = SilentPubSub()
 
@@ -371,15 +381,15 @@ async def test_slots_are_asked_for_with_progress_and_an_end(
             pass
         assert request.transfers == (transfer,)
         await frames.send(
-            encode(TransferProgress(number=request.number, states=(TransferState(keys_sent=3),)))
+            encode(TransferProgress(request_id=request.request_id, states=(TransferState(keys_sent=3),)))
         )
-        await frames.send(encode(RequestEnded(number=request.number, problem="no")))
+        await frames.send(encode(RequestDone(request_id=request.request_id, problem="no")))
         while not isinstance(second := await receive(frames), TransferSlots):
             pass
-        await frames.send(encode(TransferProgress(number=second.number, states=())))
+        await frames.send(encode(TransferProgress(request_id=second.request_id, states=())))
         while not isinstance(message := await receive(frames), CancelTransfer):
             pass
-        assert message.number == second.number
+        assert message.request_id == second.request_id
         cancelled.set()
 
     seen: list[TransferProgress] = []

@@ -7,8 +7,8 @@ import pytest
 from unit.cluster.plans import node_id, planned_view, run_id
 
 from pycluster.cluster.slots import SlotRange, compress
-from pycluster.cluster.topology import EndpointType, topology_of
-from pycluster.cluster.view import Announced, ClusterView, Health, LinkState, OpenSlot
+from pycluster.cluster.topology import EndpointType, build_topology
+from pycluster.cluster.view import AnnouncedAddress, ClusterView, Health, LinkState, OpenSlot
 from pycluster.node.commands.cluster_replies import ADDRESSES_KEPT_MAX, ClusterReplies, LinkCounters
 
 HERE = "10.0.0.9"
@@ -91,7 +91,7 @@ def test_a_wildcard_host_is_named_as_the_client_came(wildcard: str) -> None:
 def test_nodes_are_shown_as_they_are_announced(
     endpoint_type: EndpointType, endpoints: tuple[Any, Any], others: tuple[Any, Any]
 ) -> None:
-    announced = Announced(ip="10.9.9.9", port=777, hostname="one.example")
+    announced = AnnouncedAddress(ip="10.9.9.9", port=777, hostname="one.example")
     view = with_change(online_view(), 0, announced=announced)
     shown = ClusterReplies(view, node_id(1), endpoint_type)
     first, second, _ = cast(Any, shown.slots(HERE))
@@ -101,7 +101,7 @@ def test_nodes_are_shown_as_they_are_announced(
     assert (node["ip"], node["port"], node["hostname"]) == ("10.9.9.9", 777, "one.example")
     assert node["endpoint"] == (endpoints[0] or "")
     assert f"{node_id(0)} 10.9.9.9:777@17000,one.example master" in shown.nodes(HERE)
-    assert topology_of(view, node_id(1), endpoint_type=endpoint_type).endpoints[0] == (endpoints[0], 777)
+    assert build_topology(view, node_id(1), endpoint_type=endpoint_type).endpoints[0] == (endpoints[0], 777)
 
 
 def test_one_rendering_serves_all_clients() -> None:
@@ -157,8 +157,8 @@ def test_nodes_has_a_line_for_each_in_rediss_format() -> None:
 
 def test_nodes_shows_a_node_its_own_open_slots_alone() -> None:
     opened = (
-        OpenSlot(slot=7, other=node_id(1), is_import=False),
-        OpenSlot(slot=9000, other=node_id(2), is_import=True),
+        OpenSlot(slot=7, peer_id=node_id(1), is_import=False),
+        OpenSlot(slot=9000, peer_id=node_id(2), is_import=True),
     )
     view = with_change(online_view(), 0, open_slots=opened)
     marks = f" [7->-{node_id(1)}] [9000-<-{node_id(2)}]"

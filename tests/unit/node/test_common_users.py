@@ -7,7 +7,7 @@ from contextlib import suppress
 import pytest
 
 from pycluster.cluster.charter.common_settings import ClusterSetting
-from pycluster.cluster.messages.settings import UserNews
+from pycluster.cluster.messages.settings import UsersUpdate
 from pycluster.node._engine import Engine
 from pycluster.node.member.common_users import ClusterUsers
 
@@ -19,9 +19,9 @@ def engine() -> Iterator[Engine]:
     opened.close()
 
 
-def _news(version: int, *, is_late: bool = True, has_absent_copy: bool = False, **rules: str) -> UserNews:
+def _news(version: int, *, is_late: bool = True, has_absent_copy: bool = False, **rules: str) -> UsersUpdate:
     users = (ClusterSetting(name=f"user {name}", value=each, version=version) for name, each in rules.items())
-    return UserNews(users=tuple(users), is_late=is_late, has_fenced_replica=has_absent_copy)
+    return UsersUpdate(users=tuple(users), missed_change=is_late, has_fenced_replica=has_absent_copy)
 
 
 def _users(engine: Engine) -> dict[str, str]:

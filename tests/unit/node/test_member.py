@@ -12,8 +12,8 @@ from unit.node.fake_engine import FakeEngine
 from unit.node.specs import node_spec
 
 from pycluster.cluster.messages.local import MessageError, TopologyUpdate, decode
-from pycluster.cluster.messages.published import Published
-from pycluster.cluster.topology import UNDECIDED, UNHEARD, topology_of
+from pycluster.cluster.messages.published import PublishedView
+from pycluster.cluster.topology import EMPTY_TOPOLOGY, NO_PRIMARY_YET, build_topology
 from pycluster.cluster.view import ClusterView, Health, LinkState, Role
 from pycluster.files.lease_page import PAGE_NAME, LeasePage
 from pycluster.node.commands.cluster_replies import LinkCounters
@@ -75,7 +75,7 @@ def served_view() -> ClusterView:
 def test_a_member_that_has_heard_nothing_serves_nothing_and_shows_itself() -> None:
     engine = FakeEngine()
     standing = Member(node_spec(), 1, engine, FakeReplication(), FakeCopy()).standing(COUNTERS)
-    assert engine.topologies == [UNHEARD]
+    assert engine.topologies == [EMPTY_TOPOLOGY]
     assert (standing.heard, standing.serving) == (False, False)
     assert standing.replies.nodes("") == f"{node_id(0)} 127.0.0.1:7000@0 myself,master - 0 0 0 connected\n"
     assert standing.replies.slots("") == []
@@ -85,7 +85,7 @@ def test_the_first_view_makes_it_serve() -> None:
     engine = FakeEngine()
     member = Member(node_spec(), 1, engine, FakeReplication(), FakeCopy())
     member.apply(served_view())
-    assert engine.topologies[1:] == [topology_of(served_view(), node_id(0))]
+    assert engine.topologies[1:] == [build_topology(served_view(), node_id(0))]
     standing = member.standing(COUNTERS)
     assert (standing.heard, standing.serving) == (True, True)
     assert standing.replies.view == served_view()
@@ -124,7 +124,7 @@ def test_changes_alone_bring_a_member_where_the_whole_view_would() -> None:
                 nodes=tuple(changed.get(node.node_id, node) for node in after.nodes),
             ),
         )
-        frame = Published(after).since(before)
+        frame = PublishedView(after).update_frame_since(before)
         update = decode(decode_body(frame[HEADER_BYTES:]))
         assert isinstance(update, TopologyUpdate)
         assert update.nodes == nodes
@@ -178,12 +178,12 @@ def test_a_node_that_has_left_sends_clients_to_those_who_serve() -> None:
         member = Member(node_spec(3), 1, engine, replication, FakeCopy())
         member.apply(whole)
         if is_update:
-            update = decode(decode_body(Published(rest).since(whole)[HEADER_BYTES:]))
+            update = decode(decode_body(PublishedView(rest).update_frame_since(whole)[HEADER_BYTES:]))
             assert isinstance(update, TopologyUpdate)
             member.update(update)
         else:
             member.apply(rest)
-        assert engine.topologies[-1] == topology_of(rest, node_id(3))
+        assert engine.topologies[-1] == build_topology(rest, node_id(3))
         assert (engine.topologies[-1].mine, engine.topologies[-1].down_reason) == (None, None)
         assert replication.primaries[-1] is None
         lines = member.standing(COUNTERS).replies.nodes("").splitlines()
@@ -227,7 +227,7 @@ def test_a_process_leads_only_when_the_charter_names_its_run() -> None:
     engine, replication, copy = FakeEngine(), FakeReplication(), FakeCopy()
     member = Member(node_spec(0), 1, engine, replication, copy)
     member.apply(planned_view())
-    assert (engine.topologies[-1].down_reason, replication.primaries) == (UNDECIDED, [NOBODY])
+    assert (engine.topologies[-1].down_reason, replication.primaries) == (NO_PRIMARY_YET, [NOBODY])
     assert not member.standing(COUNTERS).serving
     member.apply(served_view())
     assert (engine.topologies[-1].down_reason, replication.primaries) == (None, [NOBODY, None])
@@ -255,7 +255,7 @@ def test_a_primary_knows_how_far_its_replicas_are() -> None:
 
 def test_hello_and_status_tell_of_this_process() -> None:
     member = Member(node_spec(1), 1001, FakeEngine(), FakeReplication(), FakeCopy())
-    assert member.hello == attrs.evolve(hello(1, pid=1001), life_page=3)
+    assert member.hello == attrs.evolve(hello(1, pid=1001), heartbeat_page_fd=3)
     status = member.status
     assert (status.keys_count, status.memory_used_bytes, status.clients_count) == (7, 1000, 3)
 

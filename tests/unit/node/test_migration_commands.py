@@ -77,7 +77,7 @@ async def test_migrations_are_begun_and_listed_until_they_are_over(nursery: trio
     slots = (SlotRange(0, 4), SlotRange(9, 9))
     assert bus.begun == [Transfer(source=shards[0], target=shards[1], slots=slots)]
     assert bus.on_progress is not None
-    bus.on_progress(TransferProgress(number=1, states=(TransferState(keys_total=5, keys_sent=5),)))
+    bus.on_progress(TransferProgress(request_id=1, states=(TransferState(keys_total=5, keys_sent=5),)))
     assert states(commands) == [("0-4 9-9", "replicating")]
     bus.ended.set()
     await trio.testing.wait_all_tasks_blocked()
@@ -136,7 +136,7 @@ def test_mistakes_are_answered_in_valkeys_words(arguments: str) -> None:
 
 
 def test_slots_that_a_tool_moves_by_hand_do_not_mix_with_migrations() -> None:
-    opened = (OpenSlot(slot=7, other=node_id(1), is_import=False),)
+    opened = (OpenSlot(slot=7, peer_id=node_id(1), is_import=False),)
     for stands, words in (
         (partial(standing, open_slots=opened), "Slots are being manually migrated"),
         (partial(standing, 3), r"Slot migration can only be used on primary nodes\."),

@@ -7,13 +7,13 @@ import attrs
 import pytest
 import trio
 
-from pycluster.cluster.care.handover import Outcome
-from pycluster.cluster.messages.runs import EndsInOrder
+from pycluster.cluster.care.handover import SwitchoverOutcome
+from pycluster.cluster.messages.runs import CleanShutdown
 from pycluster.node.member.bus_link import BUS_AWAY
 from pycluster.node.member.parting import CONNECT_S, REPLICA_SYNC_TIMEOUT_S, Parting
 from pycluster.runtime.full_stop import show_full_stop
 
-LOADING, NO_COPY = Outcome.LOADING.value, Outcome.NO_REPLICA.value
+LOADING, NO_COPY = SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value
 
 
 @attrs.define
@@ -44,7 +44,7 @@ class Shard:
             return LOADING
         return "" if self.is_whole and self.now_s >= self.loads_s + self.is_sent_s else NO_COPY
 
-    async def leave(self, last_word: EndsInOrder) -> None:
+    async def leave(self, last_word: CleanShutdown) -> None:
         """Nobody asks for it here."""
 
 

@@ -7,15 +7,15 @@ from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.cluster.messages.pubsub import (
     NodeSubscriptions,
-    PeerBegins,
-    PeerComplete,
-    PeerGone,
+    PeerDisconnected,
+    PeerListingBegin,
+    PeerListingComplete,
     PeerSubscriptions,
+    SubscriptionBarrier,
+    SubscriptionBarrierAck,
+    SubscriptionKind,
     SubscriptionsBegin,
-    SubscriptionsCheck,
     SubscriptionsComplete,
-    SubscriptionsHeard,
-    Topic,
 )
 from pycluster.node.member.pubsub_link import Portion, PubSubLink
 
@@ -89,24 +89,24 @@ async def test_a_bus_is_told_everything_first_and_then_what_is_new(nursery: trio
     with trio.fail_after(WAIT_TIMEOUT_S):
         assert [await said.receive() for _ in range(5)] == [
             SubscriptionsBegin(link="node-7000.sock"),
-            NodeSubscriptions(topic=Topic.CHANNEL, added=(b"old",)),
-            NodeSubscriptions(topic=Topic.PATTERN, added=(b"o*",)),
+            NodeSubscriptions(topic=SubscriptionKind.CHANNEL, added=(b"old",)),
+            NodeSubscriptions(topic=SubscriptionKind.PATTERN, added=(b"o*",)),
             SubscriptionsComplete(),
-            SubscriptionsCheck(number=1),
+            SubscriptionBarrier(number=1),
         ]
         # Nobody waits to hear that something is not wanted any more.
         engine.portions = [(False, [("shard", [], [b"s"])], False, 2)]
         link.fetch()
-        assert await said.receive() == NodeSubscriptions(topic=Topic.SHARD, removed=(b"s",))
+        assert await said.receive() == NodeSubscriptions(topic=SubscriptionKind.SHARD, removed=(b"s",))
         engine.portions = [(False, [("shard", [b"t"], [b"u"])], False, 4)]
         link.fetch()
         assert [await said.receive() for _ in range(3)] == [
-            NodeSubscriptions(topic=Topic.SHARD, removed=(b"u",)),
-            NodeSubscriptions(topic=Topic.SHARD, added=(b"t",)),
-            SubscriptionsCheck(number=4),
+            NodeSubscriptions(topic=SubscriptionKind.SHARD, removed=(b"u",)),
+            NodeSubscriptions(topic=SubscriptionKind.SHARD, added=(b"t",)),
+            SubscriptionBarrier(number=4),
         ]
-        link.handle(SubscriptionsCheck(number=7))
-        assert await said.receive() == SubscriptionsHeard(number=7)
+        link.handle(SubscriptionBarrier(number=7))
+        assert await said.receive() == SubscriptionBarrierAck(number=7)
     assert links.told == [("ended",)] * 2
     nursery.cancel_scope.cancel()
 
@@ -114,10 +114,10 @@ async def test_a_bus_is_told_everything_first_and_then_what_is_new(nursery: trio
 async def test_a_bus_that_asks_before_it_is_told_anything_is_answered(nursery: trio.Nursery) -> None:
     link = PubSubLink(RecordingEngine(), RecordingLinks())
     outgoing, said = trio.open_memory_channel[object](100)
-    link.handle(SubscriptionsCheck(number=3))
+    link.handle(SubscriptionBarrier(number=3))
     nursery.start_soon(link.send, outgoing.send)
     with trio.fail_after(WAIT_TIMEOUT_S):
-        assert await said.receive() == SubscriptionsHeard(number=3)
+        assert await said.receive() == SubscriptionBarrierAck(number=3)
     nursery.cancel_scope.cancel()
 
 
@@ -133,13 +133,15 @@ def test_what_the_bus_says_goes_to_the_engine_and_makes_links() -> None:
     engine, links = RecordingEngine(), RecordingLinks()
     link = PubSubLink(engine, links)
     # A change may come before the list that has it too.
-    link.handle(PeerSubscriptions(node_id=OTHER, topic=Topic.CHANNEL, added=(b"early",)))
-    link.handle(PeerBegins(node_id=OTHER, link="node-7001.sock"))
-    link.handle(PeerSubscriptions(node_id=OTHER, topic=Topic.PATTERN, added=(b"p*",), removed=(b"q",)))
-    link.handle(PeerSubscriptions(node_id=OTHER, topic=Topic.CHANNEL, removed=(b"x",)))
-    link.handle(PeerComplete(node_id=OTHER))
-    link.handle(SubscriptionsHeard(number=3))
-    link.handle(PeerGone(node_id=OTHER))
+    link.handle(PeerSubscriptions(node_id=OTHER, topic=SubscriptionKind.CHANNEL, added=(b"early",)))
+    link.handle(PeerListingBegin(node_id=OTHER, link="node-7001.sock"))
+    link.handle(
+        PeerSubscriptions(node_id=OTHER, topic=SubscriptionKind.PATTERN, added=(b"p*",), removed=(b"q",))
+    )
+    link.handle(PeerSubscriptions(node_id=OTHER, topic=SubscriptionKind.CHANNEL, removed=(b"x",)))
+    link.handle(PeerListingComplete(node_id=OTHER))
+    link.handle(SubscriptionBarrierAck(number=3))
+    link.handle(PeerDisconnected(node_id=OTHER))
     assert engine.told == [
         ("renew", OTHER),
         (OTHER, f"to-{OTHER}", "pattern", (b"p*",), (b"q",)),

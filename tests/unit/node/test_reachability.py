@@ -19,4 +19,4 @@ def test_probe_reaches_a_node_that_is_too_busy_to_accept_but_not_a_closed_port()
     with socket.create_server(("127.0.0.1", 0)) as busy, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         trio.run(probe, {"busy": busy.getsockname(), "closed": closed.getsockname()})
-    assert reachability.report == ProbeReport(number=7, reachable=("busy",), unreachable=("closed",))
+    assert reachability.report == ProbeReport(round=7, reachable=("busy",), unreachable=("closed",))

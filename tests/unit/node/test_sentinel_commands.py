@@ -8,8 +8,8 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 from unit.cluster.plans import CLUSTER_ID, node_id, run_id
 
-from pycluster.cluster.messages.known_view import KnownView
-from pycluster.cluster.view import Announced, ClusterView, Health, NodeRecord, Role
+from pycluster.cluster.messages.known_view import CachedView
+from pycluster.cluster.view import AnnouncedAddress, ClusterView, Health, NodeRecord, Role
 from pycluster.node.answers import Answer, CommandError, Simple
 from pycluster.node.commands.cluster import Standing
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
@@ -84,7 +84,7 @@ def test_any_name_is_the_plain_port_at_the_address_that_the_client_has_used(aske
 
 
 def test_an_announced_address_counts_more() -> None:
-    announced = view(record(0, leads=True, announced=Announced(ip="198.51.100.7")))
+    announced = view(record(0, leads=True, announced=AnnouncedAddress(ip="198.51.100.7")))
     assert ask("GET-MASTER-ADDR-BY-NAME any", announced) == ["198.51.100.7", "6379"]
 
 
@@ -102,7 +102,7 @@ def test_replicas_have_ports_of_their_own_and_say_if_they_are_down(word: str) ->
 
 
 def test_a_replica_is_down_for_readers_until_its_copy_counts() -> None:
-    (empty,) = ask("REPLICAS any", view(record(0, leads=True), record(1, counts=False)))
+    (empty,) = ask("REPLICAS any", view(record(0, leads=True), record(1, is_in_sync=False)))
     assert (empty["flags"], empty["master-link-status"]) == ("s_down,slave", "err")
 
 
@@ -164,7 +164,7 @@ async def test_a_new_primary_publishes_the_change(
     async with trio.open_nursery() as tasks:
         tasks.start_soon(switches.run)
         for each in views:
-            switches.follow(KnownView(each))
+            switches.follow(CachedView(each))
         await wait_all_tasks_blocked()
         assert published.messages == []
         mock_clock.jump(DELAY_S)
@@ -185,7 +185,7 @@ async def test_an_address_that_does_not_suit_all_clients_is_not_published(
     async with trio.open_nursery() as tasks:
         tasks.start_soon(switches.run)
         for each in everywhere:
-            switches.follow(KnownView(each))
+            switches.follow(CachedView(each))
         await wait_all_tasks_blocked()
         mock_clock.jump(DELAY_S)
         await wait_all_tasks_blocked()

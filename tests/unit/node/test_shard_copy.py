@@ -9,8 +9,8 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from pycluster.cluster.charter.charter import Incarnation
-from pycluster.cluster.copies import COUNTS_WITHIN_MS, ReplicationPosition
-from pycluster.cluster.messages.runs import NodeDirective, RunData
+from pycluster.cluster.copies import MAX_REPLICA_LAG_MS, ReplicationPosition
+from pycluster.cluster.messages.runs import NodeDirective, ReplicationState
 from pycluster.node import _engine
 from pycluster.node.process.loading import Stored
 from pycluster.node.process.turns import Turns
@@ -89,7 +89,7 @@ class Node:
         self.copy = ShardCopy(self.engine, self.link, Turns(), origin, written_ms)
         self.copy._is_loaded = True
 
-    def say(self) -> RunData:
+    def say(self) -> ReplicationState:
         data = self.copy.data()
         assert data is not None
         return data
@@ -110,11 +110,11 @@ def test_another_shards_data_is_no_copy_until_the_nodes_own_has_come(tmp_path: P
     node = Node(tmp_path, None)
     node.belong(HERE)
     node.sync()
-    assert (node.say().keys_count, node.say().follows) == (3, OWNER)
+    assert (node.say().keys_count, node.say().upstream_run_id) == (3, OWNER)
     node.belong(THERE)
-    assert node.say() == RunData(entry_version=1)
+    assert node.say() == ReplicationState(entry_version=1)
     node.sync()
-    assert (node.say().keys_count, node.say().follows) == (3, OWNER)
+    assert (node.say().keys_count, node.say().upstream_run_id) == (3, OWNER)
 
 
 def test_files_from_before_a_move_do_not_count_after_a_restart(
@@ -124,9 +124,9 @@ def test_files_from_before_a_move_do_not_count_after_a_restart(
     node = Node(tmp_path, 500)
     for shard_id in (HERE, THERE):
         node.belong(shard_id)
-    assert Node(tmp_path, 900).say() == RunData()
+    assert Node(tmp_path, 900).say() == ReplicationState()
     node.sync()
-    assert Node(tmp_path, 900).say() == RunData()
+    assert Node(tmp_path, 900).say() == ReplicationState()
     assert Node(tmp_path, 1_100).say().keys_count == 3
 
 
@@ -138,7 +138,7 @@ def test_files_say_which_shard_they_are_of(tmp_path: Path) -> None:
     assert node.engine.shard_id == THERE
     late_ms = 1 << 50
     # Whenever they were written.
-    assert Node(tmp_path, late_ms, shard_id=HERE).say() == RunData()
+    assert Node(tmp_path, late_ms, shard_id=HERE).say() == ReplicationState()
     assert Node(tmp_path, 1, shard_id=THERE).say().keys_count == 3
     # Somebody has put the dump of another cluster there.
     other = Node(tmp_path, 1, kept=THERE, shard_id="7" * 40)
@@ -146,14 +146,14 @@ def test_files_say_which_shard_they_are_of(tmp_path: Path) -> None:
     assert other.say().keys_count == 3
     back = Node(tmp_path, 1, kept=THERE, shard_id=THERE)
     back.belong(HERE)
-    assert back.say() == RunData(entry_version=1)
+    assert back.say() == ReplicationState(entry_version=1)
     assert Node(tmp_path, 1, shard_id=HERE).say().keys_count == 3
 
 
 def test_a_node_that_was_moved_while_it_was_away_has_no_copy_of_its_new_shard(tmp_path: Path) -> None:
     node = Node(tmp_path, 1, kept=HERE)
     node.belong(THERE)
-    assert node.say() == RunData(entry_version=1)
+    assert node.say() == ReplicationState(entry_version=1)
     node.sync()
     assert node.say().keys_count == 3
 
@@ -171,13 +171,13 @@ def test_a_node_that_never_moved_keeps_no_record_and_whoever_leads_has_the_shard
 
 def test_an_owner_names_the_copies_that_count_and_a_replica_none(tmp_path: Path) -> None:
     node = Node(tmp_path, None)
-    assert node.say().counting == ()
+    assert node.say().up_to_date_replicas == ()
     node.engine.role = "primary"
-    assert node.say().counting == (FOLLOWER,)
+    assert node.say().up_to_date_replicas == (FOLLOWER,)
 
 
 def test_the_engine_counts_copies_by_the_same_measure() -> None:
-    assert _engine.COUNTS_WITHIN_MS == COUNTS_WITHIN_MS
+    assert _engine.COUNTS_WITHIN_MS == MAX_REPLICA_LAG_MS
 
 
 def test_only_an_entry_that_is_another_has_the_copy_reported_anew(tmp_path: Path) -> None:
@@ -192,13 +192,13 @@ def test_only_an_entry_that_is_another_has_the_copy_reported_anew(tmp_path: Path
 
 def test_a_node_says_why_it_would_refuse_writes_if_it_led(tmp_path: Path) -> None:
     node = Node(tmp_path, None)
-    assert node.say().refuses == ""
+    assert node.say().write_error == ""
     node.engine.written["rdb_last_bgsave_status"] = "err"
-    assert node.say().refuses == "it could not save its data"
+    assert node.say().write_error == "it could not save its data"
     node.engine.settings["save"] = ""
-    assert node.say().refuses == ""
+    assert node.say().write_error == ""
     node.engine.written["aof_last_write_status"] = "err"
-    assert node.say().refuses == "it cannot write its append-only file"
+    assert node.say().write_error == "it cannot write its append-only file"
 
 
 def test_a_node_says_whether_it_leads_by_itself(tmp_path: Path) -> None:
@@ -211,7 +211,7 @@ def test_a_node_says_whether_it_leads_by_itself(tmp_path: Path) -> None:
 def test_the_place_has_the_version_in_which_the_data_was_the_owners(tmp_path: Path) -> None:
     node = Node(tmp_path, None)
     node.belong(HERE)
-    assert node.say().position == ReplicationPosition(version=0, history="history", offset=7)
+    assert node.say().position == ReplicationPosition(version=0, replication_id="history", offset=7)
     node.sync()
     assert node.say().position.version == 1
     # The owner goes on under a later version.
@@ -236,7 +236,9 @@ def test_a_primary_of_an_earlier_version_is_the_one_at_the_owners_address(tmp_pa
 async def test_a_copy_whose_link_breaks_in_a_hand_over_goes_on_following_until_it_has_everything(tmp_path):
     node = Node(tmp_path, None)
     node.belong(HERE)
-    directive = NodeDirective(incarnation=Incarnation(node_id=FOLLOWER, run_id=FOLLOWER), seal=1, reach=9)
+    directive = NodeDirective(
+        incarnation=Incarnation(node_id=FOLLOWER, run_id=FOLLOWER), fence_version=1, until_offset=9
+    )
     async with trio.open_nursery() as tasks:
         tasks.start_soon(node.copy.run)
         node.copy.handle_directive(directive)
@@ -246,5 +248,5 @@ async def test_a_copy_whose_link_breaks_in_a_hand_over_goes_on_following_until_i
         node.sync()
         node.copy.handle_directive(directive)
         await wait_all_tasks_blocked()
-        assert (node.say().seal, node.say().offset) == (1, 9)
+        assert (node.say().fence_version, node.say().offset) == (1, 9)
         tasks.cancel_scope.cancel()

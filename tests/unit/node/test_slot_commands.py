@@ -7,8 +7,8 @@ import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_cluster_map
 
-from pycluster.cluster.care.charter_view import view_of
-from pycluster.cluster.charter.changes import Together, amend
+from pycluster.cluster.care.charter_view import build_view
+from pycluster.cluster.charter.changes import AtomicChanges, apply_changes
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.messages.requests import ChangeSlots
 from pycluster.node.answers import OK, Answer, CommandError
@@ -28,7 +28,7 @@ class Node:
 
     def standing(self) -> Standing:
         """As the node has it."""
-        replies = ClusterReplies(view_of(self.cluster_map, {}, version=1), node_id(self.index))
+        replies = ClusterReplies(build_view(self.cluster_map, {}, version=1), node_id(self.index))
         return Standing(replies=replies, heard=True, serving=True, counters=LinkCounters(), offsets=dict)
 
     def count_keys_in_slot(self, slot: int) -> int:
@@ -41,7 +41,7 @@ class Node:
 
     async def change(self, request_of: Callable[[int], ChangeSlots]) -> str:
         """As the bus."""
-        changed, refused = amend(self.cluster_map, [Together(request_of(1).changes)])
+        changed, refused = apply_changes(self.cluster_map, [AtomicChanges(request_of(1).changes)])
         if refused:
             return refused[0][1]
         self.cluster_map = changed

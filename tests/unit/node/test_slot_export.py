@@ -117,7 +117,9 @@ async def taker() -> AsyncIterator[Taker]:
 
 
 def directive(number: int = 1, pause: int = 0) -> ExportDirective:
-    return ExportDirective(incarnation=run_of(0), number=number, slots=SLOTS, target=node_id(1), pause=pause)
+    return ExportDirective(
+        incarnation=run_of(0), import_id=number, slots=SLOTS, target=node_id(1), pause_version=pause
+    )
 
 
 class Sending:
@@ -158,7 +160,7 @@ async def test_slots_are_sent_when_both_the_coordinator_and_the_charter_say_so(
     await trio.testing.wait_all_tasks_blocked()
     assert sending.engine.told == []
     sending.place((1, 7))
-    assert await sending.report() == ExportReport(number=1, keys_total=3, keys_sent=3)
+    assert await sending.report() == ExportReport(import_id=1, keys_total=3, keys_sent=3)
     question, proof, command = (heard.split()[1:] for heard in taker.heard[0])
     assert question[:-2] == b"$4 AUTH $19 internal connection $9 CHALLENGE".split()
     assert proof[:-2] == b"$4 AUTH $19 internal connection $5 PROOF".split()
@@ -179,7 +181,12 @@ async def test_writes_go_on_when_the_charter_says_so_and_not_before(
     sending.export.handle_directive(directive(number=2))
     await trio.testing.wait_all_tasks_blocked()
     assert await sending.report() == ExportReport(
-        number=1, keys_total=3, keys_sent=3, pause=7, is_level=True, problem="it closed the connection"
+        import_id=1,
+        keys_total=3,
+        keys_sent=3,
+        pause_version=7,
+        is_caught_up=True,
+        problem="it closed the connection",
     )
     assert sending.engine.told == ["export", "pause"]
     sending.place((1, 8))

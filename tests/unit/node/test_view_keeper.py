@@ -5,7 +5,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 from unit.cluster.plans import planned_view
 
-from pycluster.cluster.messages.known_view import KnownView
+from pycluster.cluster.messages.known_view import CachedView
 from pycluster.files.view_file import load_view
 from pycluster.node.member.view_keeper import ViewKeeper
 
@@ -16,7 +16,7 @@ async def test_the_newest_view_is_kept_when_the_node_ends(tmp_path, mock_clock):
     async with trio.open_nursery() as tasks:
         tasks.start_soon(keeper.run)
         for each in (view, newest):
-            keeper.keep(KnownView(each))
+            keeper.keep(CachedView(each))
         await wait_all_tasks_blocked()
         assert load_view(tmp_path) is None
         tasks.cancel_scope.cancel()

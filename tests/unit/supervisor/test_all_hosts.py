@@ -8,7 +8,7 @@ from unit.cluster.plans import HOST_ID, planned_cluster_map
 
 from pycluster.bus.requests.question_handler import EARLIER_VERSION
 from pycluster.cluster.charter.charter import HostRecord
-from pycluster.cluster.messages.questions import HostRestart, RestartHost, RestartQuestion
+from pycluster.cluster.messages.questions import RestartHost, RestartStatus, RestartStatusRequest
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.renewal import all_hosts
 from pycluster.supervisor.renewal.all_hosts import others_in_order, restart_hosts
@@ -24,12 +24,12 @@ def _no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
 class _Hosts:
     """Answer what they are told to, in turn."""
 
-    def __init__(self, answers: Iterable[HostRestart]) -> None:
+    def __init__(self, answers: Iterable[RestartStatus]) -> None:
         self._answers = iter(answers)
-        self.asked: list[RestartHost | RestartQuestion] = []
+        self.asked: list[RestartHost | RestartStatusRequest] = []
         self.said: list[str] = []
 
-    def tell(self, message: RestartHost | RestartQuestion) -> HostRestart:
+    def tell(self, message: RestartHost | RestartStatusRequest) -> RestartStatus:
         self.asked.append(message)
         return next(self._answers)
 
@@ -45,9 +45,11 @@ def test_hosts_without_nodes_come_last() -> None:
 
 
 def test_each_host_begins_when_the_one_before_is_done_and_all_is_whole() -> None:
-    away = HostRestart(problem="Connection refused")
-    done = HostRestart(lines=("bus restarted", "7000 restarted"), is_over=True)
-    hosts = _Hosts([HostRestart(), HostRestart(lines=("bus restarted",)), away, done, HostRestart(), done])
+    away = RestartStatus(problem="Connection refused")
+    done = RestartStatus(lines=("bus restarted", "7000 restarted"), is_done=True)
+    hosts = _Hosts(
+        [RestartStatus(), RestartStatus(lines=("bus restarted",)), away, done, RestartStatus(), done]
+    )
     hosts.restart()
     lines = ["  bus restarted", "  7000 restarted"]
     second, third = "host 22222222 at 10.0.0.2:17000:", "host 33333333 at 10.0.0.3:17000:"
@@ -55,7 +57,7 @@ def test_each_host_begins_when_the_one_before_is_done_and_all_is_whole() -> None
 
 
 def test_the_first_problem_ends_it_and_names_the_hosts_that_are_left() -> None:
-    hosts = _Hosts([HostRestart(), HostRestart(is_over=True, problem="7000 does not serve")])
+    hosts = _Hosts([RestartStatus(), RestartStatus(is_done=True, problem="7000 does not serve")])
     with pytest.raises(
         SupervisorError, match=r"0\.2:17000: 7000 does not serve; not restarted yet: 33333333"
     ):
@@ -65,4 +67,4 @@ def test_the_first_problem_ends_it_and_names_the_hosts_that_are_left() -> None:
 
 def test_a_host_that_cannot_be_told_is_named_with_the_command_that_helps() -> None:
     with pytest.raises(SupervisorError, match="has to be told there: `pycluster restart --rolling`"):
-        _Hosts([HostRestart(problem=EARLIER_VERSION)]).restart()
+        _Hosts([RestartStatus(problem=EARLIER_VERSION)]).restart()

@@ -13,7 +13,7 @@ import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.cluster.messages.local import encode
-from pycluster.cluster.messages.settings import AwaitSettings, SettingsAnswer
+from pycluster.cluster.messages.settings import AwaitSettings, SettingsReply
 from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
@@ -164,11 +164,11 @@ async def test_a_stopped_bus_is_killed(
 
 async def test_a_question_about_settings_outlives_a_bus_that_is_restarted(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path)
-    question = AwaitSettings(host_id="a" * 40, since=1)
-    answers: list[SettingsAnswer] = []
+    question = AwaitSettings(host_id="a" * 40, base_version=1)
+    answers: list[SettingsReply] = []
 
     async def ask_once() -> None:
-        answers.append(await ask(directory.bus_socket, question, SettingsAnswer, timeout_s=WAIT_TIMEOUT_S))
+        answers.append(await ask(directory.bus_socket, question, SettingsReply, timeout_s=WAIT_TIMEOUT_S))
 
     with pytest.raises(NoStatusError, match="No such file"):
         await ask_once()
@@ -177,7 +177,7 @@ async def test_a_question_about_settings_outlives_a_bus_that_is_restarted(tmp_pa
     async with trio.open_nursery() as tasks:
         tasks.start_soon(ask_once)
         await trio.testing.wait_all_tasks_blocked()
-        for answer in (None, SettingsAnswer()):
+        for answer in (None, SettingsReply()):
             with trio.socket.socket(trio.socket.AF_UNIX) as listening:
                 await listening.bind(str(directory.bus_socket))
                 listening.listen()
@@ -188,4 +188,4 @@ async def test_a_question_about_settings_outlives_a_bus_that_is_restarted(tmp_pa
                 if answer is not None:
                     await frames.send(encode(answer))
     supervisor.release()
-    assert answers == [SettingsAnswer()]
+    assert answers == [SettingsReply()]

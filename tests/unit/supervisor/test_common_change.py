@@ -9,7 +9,7 @@ import attrs
 import pytest
 
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord
-from pycluster.cluster.messages.settings import SettingsAnswer
+from pycluster.cluster.messages.settings import SettingsReply
 from pycluster.cluster.votes.memory import initial_cluster_map
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -21,9 +21,9 @@ from pycluster.supervisor.plan.common_change import check_change, cluster_wide_r
 from pycluster.supervisor.plan.common_request import error_of_trial
 from pycluster.supervisor.plan.up_options import UpOptions
 
-SILENT = SettingsAnswer(problem="Connection refused", is_silent=True)
-WELL = SettingsAnswer()
-WRONG = SettingsAnswer(problem="no.")
+SILENT = SettingsReply(problem="Connection refused", is_unreachable=True)
+WELL = SettingsReply()
+WRONG = SettingsReply(problem="no.")
 
 
 def _cluster_map(count: int) -> ClusterMap:
@@ -43,10 +43,10 @@ def _cluster_map(count: int) -> ClusterMap:
         ([WELL, WELL, SILENT], False, "h2:17000. Nothing has changed: try again"),
         ([WELL, SILENT, SILENT], False, "too few of the hosts that decide are there: no answer from host "),
         ([WRONG, WRONG, SILENT], True, "h1:17000: no. Nothing"),
-        ([SettingsAnswer(problem="full", is_failure=True), WELL, WELL], False, "h0:17000: full. Nothing"),
+        ([SettingsReply(problem="full", is_failure=True), WELL, WELL], False, "h0:17000: full. Nothing"),
     ],
 )
-def test_only_a_wrong_change_is_wrong_input(answers: list[SettingsAnswer], is_input: bool, text: str) -> None:
+def test_only_a_wrong_change_is_wrong_input(answers: list[SettingsReply], is_input: bool, text: str) -> None:
     cluster_map = _cluster_map(3)
     error = error_of_trial(cluster_map, dict(zip(cluster_map.voters, answers, strict=True)))
     assert text in str(error)

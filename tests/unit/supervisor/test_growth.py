@@ -90,7 +90,7 @@ class Host:
     @property
     def members(self) -> set[str]:
         """Who is in the charter, by the bus's file."""
-        known = memory_of(load(self.directory.path / STATE_NAME)[1], clock.new_node_id).known
+        known = memory_of(load(self.directory.path / STATE_NAME)[1], clock.new_node_id).committed_map
         return {member.name for member in known.members}
 
     @property

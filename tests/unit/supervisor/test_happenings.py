@@ -22,7 +22,9 @@ def test_a_lost_host_and_who_votes_without_it():
         for number, host_id in enumerate((HOST_ID, OTHER, THIRD), 1)
     )
     all_there = attrs.evolve(planned_cluster_map(), hosts=hosts, voters=(HOST_ID, OTHER, THIRD))
-    lost = attrs.evolve(all_there, hosts=(*hosts[:2], attrs.evolve(hosts[2], is_out=True)), voters=(HOST_ID,))
+    lost = attrs.evolve(
+        all_there, hosts=(*hosts[:2], attrs.evolve(hosts[2], is_fenced=True)), voters=(HOST_ID,)
+    )
     assert told(all_there, all_there) == []
     assert told(all_there, lost) == [
         "host 10.0.0.3 is out: it is not heard",
@@ -53,4 +55,7 @@ async def test_a_change_of_primary_is_told_though_no_history_has_it(tmp_path, mo
     monkeypatch.setattr(news, "load_cluster_map", lambda _directory: after)
     (told,) = await following.look()
     names = before.names
-    assert str(told) == f"{names[replica.node_id]} leads {shard.title}: in place of {names[shard.primary_id]}"
+    assert (
+        str(told)
+        == f"{names[replica.node_id]} leads {shard.display_name}: in place of {names[shard.primary_id]}"
+    )

@@ -16,7 +16,7 @@ UP, DOWN = "a" * 40, "b" * 40
 def test_lost_hosts_and_an_expired_lease_are_reported(tmp_path, monkeypatch, lease_until_ms, has_quorum):
     hosts = [
         HostRecord(host_id=UP, bus_host="one", bus_port=17000),
-        HostRecord(host_id=DOWN, bus_host="two", bus_port=17000, is_out=True),
+        HostRecord(host_id=DOWN, bus_host="two", bus_port=17000, is_fenced=True),
     ]
     memory = SimpleNamespace(known=SimpleNamespace(hosts=hosts))
     monkeypatch.setattr(host_samples, "load_memory", lambda _directory: memory)

@@ -10,7 +10,7 @@ from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map
 from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.bus.runner.runner import NO_QUORUM
 from pycluster.cluster.charter.charter import HostRecord
-from pycluster.cluster.messages.hosts import ClusterAnswer, JoinAnswer, JoinRequest
+from pycluster.cluster.messages.hosts import ClusterInfoReply, JoinReply, JoinRequest
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.look.host_notes import host_lines, is_needed
 from pycluster.supervisor.plan.host_options import HostOptions, read_secret
@@ -25,7 +25,7 @@ def guest() -> Guest:
     return Guest(
         Invitation(host="10.0.0.1", port=17000, secret=SECRET),
         PeerIdentity(host_id="b" * 40, bus_host="10.0.0.2", bus_port=17000),
-        ClusterAnswer(
+        ClusterInfoReply(
             cluster_map=planned_cluster_map(),
             coordinator=HOST_ID,
             replicas=1,
@@ -153,9 +153,9 @@ def test_a_host_is_needed_while_the_others_are_no_majority_without_it() -> None:
     assert is_needed(two, HOST_ID)
     assert not is_needed(two, second.host_id), "it does not vote"
     voters = (HOST_ID, second.host_id, third.host_id)
-    three = attrs.evolve(two, hosts=(*two.hosts, third), voters=voters, voters_before=voters)
+    three = attrs.evolve(two, hosts=(*two.hosts, third), voters=voters, previous_voters=voters)
     assert not is_needed(three, HOST_ID)
-    lost = attrs.evolve(three, hosts=(*two.hosts, attrs.evolve(third, is_out=True)))
+    lost = attrs.evolve(three, hosts=(*two.hosts, attrs.evolve(third, is_fenced=True)))
     assert is_needed(lost, HOST_ID)
 
 
@@ -178,7 +178,7 @@ def test_a_host_that_replaces_the_coordinator_joins_when_there_is_another(
         if there.host == "10.0.0.9":
             raise UnreachableError("it is lost")
         if isinstance(request, JoinRequest):
-            return JoinAnswer(cluster_map=visitor.cluster.cluster_map), None, ""
+            return JoinReply(cluster_map=visitor.cluster.cluster_map), None, ""
         return attrs.evolve(visitor.cluster, coordinator=other), None, ""
 
     monkeypatch.setattr("pycluster.supervisor.plan.joining._ask", ask)
@@ -214,7 +214,7 @@ def test_a_host_asks_again_when_the_others_have_chosen_a_coordinator_meanwhile(
         if not isinstance(request, JoinRequest):
             return attrs.evolve(visitor.cluster, coordinator=other), None, ""
         asked.append(there.host)
-        return JoinAnswer(problem=NO_QUORUM), None, ""
+        return JoinReply(problem=NO_QUORUM), None, ""
 
     monkeypatch.setattr("pycluster.supervisor.plan.joining._ask", ask)
     with pytest.raises(InputError, match="could not decide"):

@@ -5,7 +5,7 @@ from typing import Any
 import attrs
 import pytest
 
-from pycluster.cluster.care.charter_view import view_of
+from pycluster.cluster.care.charter_view import build_view
 from pycluster.cluster.messages.local import ReplicationStall, ShardWait
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, OpenSlot, SlotImport
@@ -31,7 +31,7 @@ HOST = clock.new_node_id()
 CLUSTER_MAP = initial_cluster_map(
     CONFIG.cluster_id, planned(CONFIG, CONFIG.nodes), HOST, new_id=clock.new_node_id
 )
-VIEW = view_of(CLUSTER_MAP, {}, version=1)
+VIEW = build_view(CLUSTER_MAP, {}, version=1)
 FIRST, SECOND = VIEW.nodes[:2]
 SLOT = 5
 """One of the first node's."""
@@ -209,7 +209,7 @@ def test_a_node_behind_a_plain_port_says_no_version_and_is_not_behind() -> None:
 
 def test_an_import_stands_still_when_one_side_does_not_answer() -> None:
     slots = (SlotRange(0, 9),)
-    view = changed(1, imports=(SlotImport(number=1, since=1, source=FIRST.shard_id, slots=slots),))
+    view = changed(1, imports=(SlotImport(import_id=1, pause_version=1, source=FIRST.shard_id, slots=slots),))
     assert list(in_open_slots(cluster_of(view), answers_with(), words)) == []
     [finding] = in_open_slots(cluster_of(view), answers_with(0, None), words)
     assert (finding.kind, finding.where) == ("import", "slots 0-9")
@@ -220,8 +220,8 @@ def test_an_import_stands_still_when_one_side_does_not_answer() -> None:
 
 
 def test_a_slot_that_is_open_on_both_sides_is_left_to_the_tool_that_moves_it() -> None:
-    view = changed(0, open_slots=(OpenSlot(slot=SLOT, other=SECOND.node_id, is_import=False),))
-    importing = attrs.evolve(SECOND, open_slots=(OpenSlot(slot=SLOT, other=FIRST.node_id, is_import=True),))
+    view = changed(0, open_slots=(OpenSlot(slot=SLOT, peer_id=SECOND.node_id, is_import=False),))
+    importing = attrs.evolve(SECOND, open_slots=(OpenSlot(slot=SLOT, peer_id=FIRST.node_id, is_import=True),))
     findings = list(in_open_slots(cluster_of(view.with_node(importing)), answers_with(), words))
     assert kinds(findings) == [("open-slots", "7000, slot 5"), ("open-slots", "7001, slot 5")]
     assert [finding.closes for finding in findings] == [None, None]
@@ -229,14 +229,14 @@ def test_a_slot_that_is_open_on_both_sides_is_left_to_the_tool_that_moves_it() -
 
 @pytest.mark.parametrize("other", [SECOND.node_id, "f" * 40], ids=["a node", "nobody"])
 def test_a_slot_that_is_migrating_to_where_nobody_takes_it_can_be_closed(other: str) -> None:
-    view = changed(0, open_slots=(OpenSlot(slot=SLOT, other=other, is_import=False),))
+    view = changed(0, open_slots=(OpenSlot(slot=SLOT, peer_id=other, is_import=False),))
     [finding] = in_open_slots(cluster_of(view), answers_with(), words)
     assert finding.closes is not None
     assert (finding.closes.shard_id, finding.closes.slots) == (FIRST.shard_id, (SlotRange(SLOT, SLOT),))
 
 
 def test_a_slot_that_is_imported_from_nowhere_is_closed_only_without_keys() -> None:
-    view = changed(1, open_slots=(OpenSlot(slot=SLOT, other=FIRST.node_id, is_import=True),))
+    view = changed(1, open_slots=(OpenSlot(slot=SLOT, peer_id=FIRST.node_id, is_import=True),))
     [finding] = in_open_slots(cluster_of(view), answers_with(), words)
     assert finding.closes is not None
     with_keys = attrs.evolve(WELL, stray=frozenset({SLOT}))

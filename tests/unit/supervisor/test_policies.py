@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from pycluster.cluster.charter.charter import ClusterMap
-from pycluster.cluster.messages.hosts import ClusterAnswer
+from pycluster.cluster.messages.hosts import ClusterInfoReply
 from pycluster.cluster.votes.memory import initial_cluster_map
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
@@ -78,7 +78,7 @@ def test_a_policy_that_changes_as_a_consequence_is_named(tmp_path: Path) -> None
 @pytest.mark.parametrize("settings", [LRU, {}])
 def test_a_host_that_joins_without_the_cache_evicts_no_jobs(settings: dict[str, str]) -> None:
     there = make("120mb", settings)
-    answer = ClusterAnswer(
+    answer = ClusterInfoReply(
         cluster_map=cluster_map_of(there),
         coordinator="0" * 40,
         replicas=0,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pycluster.cluster.votes.leases import LEASE_MS, RENEW_MS
+from pycluster.cluster.votes.leases import LEASE_MS, RENEW_INTERVAL_MS
 from pycluster.files.lease_page import PAGE_NAME, LeasePage
 from pycluster.runtime import clock
 from pycluster.supervisor.commands import recover
@@ -17,13 +17,13 @@ class Time:
 
     def sleep(self, seconds):
         self.now_ms += round(seconds * 1_000)
-        asked_ms = min(self.now_ms, self.voters_until_ms) // RENEW_MS * RENEW_MS
+        asked_ms = min(self.now_ms, self.voters_until_ms) // RENEW_INTERVAL_MS * RENEW_INTERVAL_MS
         self.page.write(asked_ms + LEASE_MS)
 
 
 @pytest.mark.parametrize(
     ("voters_until_ms", "renewed", "expected", "waited_ms"),
-    [(0, True, False, LEASE_MS), (10_000, True, True, RENEW_MS), (0, False, True, 0)],
+    [(0, True, False, LEASE_MS), (10_000, True, True, RENEW_INTERVAL_MS), (0, False, True, 0)],
 )
 def test_a_lease_counts_when_it_is_renewed_or_nobody_asks_for_that(
     tmp_path, monkeypatch, voters_until_ms, renewed, expected, waited_ms

@@ -3,8 +3,8 @@
 import attrs
 from unit.cluster.plans import node_id, planned_cluster_map
 
-from pycluster.cluster.care.charter_view import view_of
-from pycluster.cluster.care.health import NodeLife
+from pycluster.cluster.care.charter_view import build_view
+from pycluster.cluster.care.health import LocalNodeState
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import Health, NodeRecord
 from pycluster.supervisor.report.remote_nodes import with_remote_nodes
@@ -64,12 +64,12 @@ def _records(*failed: int) -> tuple[NodeRecord, ...]:
         members=tuple(attrs.evolve(member, host="10.0.0.1") for member in cluster_map.members),
     )
     lives = {
-        node_id(index): NodeLife(
+        node_id(index): LocalNodeState(
             node_id=node_id(index), health=Health.FAIL if index in failed else Health.ONLINE
         )
         for index in range(4)
     }
-    return view_of(cluster_map, lives, version=1).nodes
+    return build_view(cluster_map, lives, version=1).nodes
 
 
 def test_a_replica_behind_a_plain_port_names_its_primary_on_another_host() -> None:

@@ -13,7 +13,7 @@ from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.requests import (
     CancelTransfer,
-    RequestEnded,
+    RequestDone,
     TransferProgress,
     TransferSlots,
     TransferState,
@@ -79,7 +79,7 @@ def bus(tmp_path: Path) -> Iterator[Talk]:
 
 
 def progress(*states: TransferState) -> TransferProgress:
-    return TransferProgress(number=1, states=states)
+    return TransferProgress(request_id=1, states=states)
 
 
 def test_slots_move_in_portions_that_take_turns() -> None:
@@ -98,7 +98,7 @@ def test_it_shows_how_far_the_slots_are(bus: Talk) -> None:
         assert isinstance(request, TransferSlots)
         assert request.transfers == portions(TWO_PORTIONS)
         moved, on_its_way = TransferState(has_moved=True), TransferState(keys_total=10, keys_sent=5)
-        peer.say(progress(moved, on_its_way), progress(moved, moved), RequestEnded(number=1))
+        peer.say(progress(moved, on_its_way), progress(moved, moved), RequestDone(request_id=1))
 
     shown = Shown()
     assert move(bus(talk), TWO_PORTIONS, shown, NAMES) == Outcome(2 * PORTION_SLOTS, 2 * PORTION_SLOTS)
@@ -115,7 +115,7 @@ def test_ctrl_c_cancels_the_rest_and_waits_for_what_has_become_of_it(bus: Talk) 
         assert isinstance(peer.hear(), CancelTransfer)
         cancelled = TransferState(problem="it was cancelled")
         peer.say(progress(TransferState(has_moved=True), cancelled))
-        peer.say(RequestEnded(number=1, problem="it was cancelled"))
+        peer.say(RequestDone(request_id=1, problem="it was cancelled"))
 
     outcome = move(bus(talk), TWO_PORTIONS, Shown(), NAMES)
     assert outcome == Outcome(PORTION_SLOTS, 2 * PORTION_SLOTS, is_stopped=True)
@@ -136,7 +136,7 @@ def test_ctrl_c_is_heeded_while_there_is_no_bus(bus: Talk, monkeypatch: pytest.M
 def test_a_problem_of_the_cluster_is_told(bus: Talk) -> None:
     def talk(peer: Peer) -> None:
         peer.hear()
-        peer.say(RequestEnded(number=1, problem="the primary of the target is down"))
+        peer.say(RequestDone(request_id=1, problem="the primary of the target is down"))
 
     assert move(bus(talk), TWO_PORTIONS, Shown(), NAMES).problem == "the primary of the target is down"
 
@@ -151,7 +151,7 @@ def test_the_next_bus_is_asked_for_the_same(bus: Talk, monkeypatch: pytest.Monke
     def answer(peer: Peer) -> None:
         request = peer.hear()
         assert isinstance(request, TransferSlots)
-        peer.say(progress(*[TransferState(has_moved=True)] * 2), RequestEnded(number=1))
+        peer.say(progress(*[TransferState(has_moved=True)] * 2), RequestDone(request_id=1))
 
     bus(end)
     assert move(bus(answer), TWO_PORTIONS, Shown(), NAMES) == Outcome(2 * PORTION_SLOTS, 2 * PORTION_SLOTS)

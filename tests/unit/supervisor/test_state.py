@@ -5,9 +5,9 @@ from pathlib import Path
 import attrs
 import pytest
 
-from pycluster.cluster.care.charter_view import view_of
+from pycluster.cluster.care.charter_view import build_view
 from pycluster.cluster.charter.charter import HostRecord
-from pycluster.cluster.votes.memory import Memory
+from pycluster.cluster.votes.memory import PersistentState
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.view_file import save_view
@@ -58,7 +58,7 @@ def test_an_old_copy_of_the_state_is_refused_and_made_anew_from_what_a_node_has_
     later = attrs.evolve(cluster_map, version=cluster_map.version + 3)
     folder = directory.node_directory(CONFIG.nodes[0])
     folder.mkdir(parents=True)
-    save_view(folder, view_of(later, {}, version=1))
+    save_view(folder, build_view(later, {}, version=1))
     with pytest.raises(InputError, match=r"bus\.state is an old copy .*--rebuild-state"):
         prepare_state(directory, CONFIG)
     prepare_state(directory, CONFIG, rebuild=True)
@@ -70,15 +70,17 @@ def test_where_others_decide_too_the_state_may_be_behind_what_a_node_has_heard(
     directory: ClusterDirectory,
 ) -> None:
     state_file, memory = load(directory.path / STATE_NAME)
-    assert isinstance(memory, Memory)
-    cluster_map = memory.known
+    assert isinstance(memory, PersistentState)
+    cluster_map = memory.committed_map
     other = HostRecord(host_id="f" * 40)
     voters = (memory.host_id, other.host_id)
-    shared = attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other), voters=voters, voters_before=voters)
-    state_file.save(attrs.evolve(memory, vote=attrs.evolve(memory.vote, accepted=shared)))
+    shared = attrs.evolve(
+        cluster_map, hosts=(*cluster_map.hosts, other), voters=voters, previous_voters=voters
+    )
+    state_file.save(attrs.evolve(memory, acceptor_state=attrs.evolve(memory.acceptor_state, accepted=shared)))
     folder = directory.node_directory(CONFIG.nodes[0])
     folder.mkdir(parents=True)
-    save_view(folder, view_of(attrs.evolve(cluster_map, version=cluster_map.version + 3), {}, version=1))
+    save_view(folder, build_view(attrs.evolve(cluster_map, version=cluster_map.version + 3), {}, version=1))
     prepare_state(directory, CONFIG)
 
 

@@ -70,7 +70,7 @@ def test_a_restarted_node_is_missing_until_the_charter_has_its_new_run() -> None
 
 
 def test_a_host_that_is_away_is_missing_and_not_each_of_its_nodes() -> None:
-    hosts = (CLUSTER_MAP.hosts[0], attrs.evolve(CLUSTER_MAP.hosts[1], is_out=True))
+    hosts = (CLUSTER_MAP.hosts[0], attrs.evolve(CLUSTER_MAP.hosts[1], is_fenced=True))
     look = attrs.evolve(LOOK, cluster_map=attrs.evolve(CLUSTER_MAP, hosts=hosts))
     assert missing(look) == ["host ffffffff at 10.0.0.2:17000"]
 
