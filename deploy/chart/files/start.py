@@ -19,9 +19,9 @@ PLAIN_PORT, BUS_PORT = 6379, 17000
 EMPTY_PORT = 17001
 """A pod listens on this port to signal that its volume is empty."""
 CONFIG_FILES = ("pycluster.conf", "users.json", "acl.conf")
-CONNECT_S = 1.0
-LOOK_S = 0.5
-NODE_MIB, SLOTS_MIB, DATA_MIB_MIN = 45, 20, 16
+CONNECT_TIMEOUT_S = 1.0
+POLL_INTERVAL_S = 0.5
+NODE_OVERHEAD_MIB, UNUSED_NODE_MIB, DATA_MIB_MIN = 45, 20, 16
 """The memory overhead of a node, the `maxmemory` of an unused cluster node, and the smallest usable
 `maxmemory`.
 """
@@ -35,17 +35,17 @@ def main() -> None:
     # Volumes created by the manifest that predates the chart use another directory name.
     if (older := directory.with_name("pycluster")).exists() and not directory.exists():
         directory.symlink_to(older.name)
-    facts = directory / "cluster.json"
-    args += config_options(config, has_cluster=facts.exists())
-    if facts.exists():
-        nodes = json.loads(facts.read_text())["nodes"]
-        of_all, plain_port = memory_options(len(nodes))
+    cluster_file = directory / "cluster.json"
+    args += config_options(config, has_cluster=cluster_file.exists())
+    if cluster_file.exists():
+        nodes = json.loads(cluster_file.read_text())["nodes"]
+        shared_options, plain_port = memory_options(len(nodes))
         has_port = any(node.get("plain_port") == PLAIN_PORT for node in nodes)
-        args += [*of_all, *(plain_port if has_port else [])]
+        args += [*shared_options, *(plain_port if has_port else [])]
     else:
         shards = int(os.environ["SHARDS"])
-        of_all, plain_port = memory_options(shards + 1)
-        args += [*of_all, "--secret-file", os.environ["SECRET_FILE"]]
+        shared_options, plain_port = memory_options(shards + 1)
+        args += [*shared_options, "--secret-file", os.environ["SECRET_FILE"]]
         if member := wait_for_member(int((config / "replicas").read_text())):
             args += ["--join", f"{member}:{BUS_PORT}"]
         else:
@@ -87,36 +87,41 @@ def user_lines(config: Path) -> Iterator[str]:
 
 def memory_options(nodes: int) -> tuple[list[str], list[str]]:
     """Return the memory options for all nodes of this pod, and the `--plain-port` option."""
-    has_clients = os.environ["CLUSTER_ENABLED"] == "true"
-    policy, own = os.environ["MAXMEMORY_POLICY"], os.environ["MAXMEMORY"]
-    if not own:
+    cluster_enabled = os.environ["CLUSTER_ENABLED"] == "true"
+    policy, maxmemory = os.environ["MAXMEMORY_POLICY"], os.environ["MAXMEMORY"]
+    if not maxmemory:
         limit_mib = int(os.environ["MEMORY_MIB"])
         # Reserve 10% for the system. Halve the rest, because a replica keeps its old data until a full sync
         # completes.
-        left_mib = int((0.9 * limit_mib - NODE_MIB * nodes) / 2)
-        own_mib = left_mib // nodes if has_clients else left_mib - SLOTS_MIB * (nodes - 1)
-        if own_mib < DATA_MIB_MIN:
+        available_mib = int((0.9 * limit_mib - NODE_OVERHEAD_MIB * nodes) / 2)
+        maxmemory_mib = (
+            available_mib // nodes if cluster_enabled else available_mib - UNUSED_NODE_MIB * (nodes - 1)
+        )
+        if maxmemory_mib < DATA_MIB_MIN:
             sys.exit(f"resources.limits.memory: {limit_mib} MiB is not enough for the {nodes} nodes of a pod")
-        own = f"{own_mib}mb"
+        maxmemory = f"{maxmemory_mib}mb"
     # With cluster mode disabled, the cluster nodes get little memory and never evict any keys they do hold.
-    of_all = (own, policy) if has_clients else (f"{SLOTS_MIB}mb", "noeviction")
-    plain_port = f"{PLAIN_PORT},maxmemory={own},maxmemory-policy={policy}"
-    return ["--maxmemory", of_all[0], "--maxmemory-policy", of_all[1]], ["--plain-port", plain_port]
+    shared_options = (maxmemory, policy) if cluster_enabled else (f"{UNUSED_NODE_MIB}mb", "noeviction")
+    plain_port = f"{PLAIN_PORT},maxmemory={maxmemory},maxmemory-policy={policy}"
+    return ["--maxmemory", shared_options[0], "--maxmemory-policy", shared_options[1]], [
+        "--plain-port",
+        plain_port,
+    ]
 
 
 def wait_for_member(pods: int) -> str:
     """Wait for a pod that is a cluster member and return its hostname, or "" if this pod should bootstrap."""
     name, _, number = os.environ["POD_NAME"].rpartition("-")
     others = [other_host(os.environ, f"{name}-{index}") for index in range(pods) if index != int(number)]
-    said = ""
+    last_message = ""
     with empty_listener() as empty:
         empty.setblocking(False)
         while True:
-            answer_all(empty)
+            drain_backlog(empty)
             for host in others:
-                if listens(host, BUS_PORT):
+                if is_listening(host, BUS_PORT):
                     return host
-            empty_count = 1 + sum(listens(host, EMPTY_PORT) for host in others)
+            empty_count = 1 + sum(is_listening(host, EMPTY_PORT) for host in others)
             if number == "0" and 2 * empty_count > pods:
                 return ""
             waits_for = (
@@ -124,9 +129,9 @@ def wait_for_member(pods: int) -> str:
                 if number == "0"
                 else f"{name}-0"
             )
-            if said != (said := f"waiting for {waits_for}"):
-                print(said, flush=True)
-            time.sleep(LOOK_S)
+            if last_message != (last_message := f"waiting for {waits_for}"):
+                print(last_message, flush=True)
+            time.sleep(POLL_INTERVAL_S)
 
 
 def other_host(environment: Mapping[str, str], pod: str) -> str:
@@ -141,7 +146,7 @@ def empty_listener() -> socket.socket:
     return socket.create_server(("", EMPTY_PORT))
 
 
-def answer_all(listener: socket.socket) -> None:
+def drain_backlog(listener: socket.socket) -> None:
     """Accept and close all pending connections so that the listen backlog does not fill up."""
     while True:
         try:
@@ -150,10 +155,10 @@ def answer_all(listener: socket.socket) -> None:
             return
 
 
-def listens(host: str, port: int) -> bool:
+def is_listening(host: str, port: int) -> bool:
     """Return whether `host` accepts TCP connections on `port`."""
     try:
-        socket.create_connection((host, port), timeout=CONNECT_S).close()
+        socket.create_connection((host, port), timeout=CONNECT_TIMEOUT_S).close()
     except OSError:
         return False
     return True
