@@ -28,7 +28,7 @@ from pycluster.cluster.votes.memory import PersistentState
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.lease_page import PAGE_NAME, LeasePage, remove_page
 from pycluster.files.state_file import StateFile, load
-from pycluster.files.state_format import StateFileError, memory_of
+from pycluster.files.state_format import StateFileError, to_persistent_state
 from pycluster.runtime import clock, logs
 from pycluster.runtime.private_socket import listen_privately
 from pycluster.runtime.shared_sockets import offer, offer_path
@@ -175,7 +175,7 @@ def open_state(spec: BusSpec) -> tuple[StateFile, PersistentState]:
         raise BusError(f"{path} is missing") from exc
     except StateFileError as exc:
         raise BusError(f"{path}: {exc}") from exc
-    persistent_state = memory_of(saved, clock.new_node_id)
+    persistent_state = to_persistent_state(saved, clock.new_node_id)
     if persistent_state.committed_map.cluster_id != spec.cluster_id:
         raise BusError(f"{path} belongs to cluster {persistent_state.committed_map.cluster_id}")
     return state_file, persistent_state

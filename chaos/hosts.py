@@ -18,7 +18,7 @@ from pycluster.cluster.charter.voters import desired_voter_count
 from pycluster.cluster.votes.memory import PersistentState
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.state_file import load
-from pycluster.files.state_format import memory_of
+from pycluster.files.state_format import to_persistent_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
 from pycluster.supervisor.links import control
@@ -34,7 +34,7 @@ START_TIMEOUT_S = 150
 
 def load_persistent_state(directory: Path) -> PersistentState:
     """Load the persistent state of a host's bus. Raises `FileNotFoundError` before the host's first start."""
-    return memory_of(load(directory / STATE_NAME)[1], lambda: "")
+    return to_persistent_state(load(directory / STATE_NAME)[1], lambda: "")
 
 
 def primary_host_ids(cluster_map: ClusterMap) -> set[str]:

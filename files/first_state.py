@@ -15,14 +15,14 @@ from pycluster.cluster.votes.memory import (
     with_planned_members,
 )
 from pycluster.files.state_file import StateFile, load
-from pycluster.files.state_format import memory_of
+from pycluster.files.state_format import to_persistent_state
 from pycluster.files.view_file import load_view
 from pycluster.runtime import clock
 
 STATE_NAME = "bus.state"
 
 
-class NothingKnownError(Exception):
+class NoSavedViewError(Exception):
     """No node has saved a view of this cluster."""
 
 
@@ -61,17 +61,17 @@ def add_members(directory: Path, nodes: Sequence[PlannedNode]) -> None:
         OSError: the file cannot be read or written.
     """
     state_file, saved = load(directory / STATE_NAME)
-    memory = memory_of(saved, clock.new_node_id)
-    cluster_map = with_planned_members(memory.committed_map, nodes, memory.host_id, new_id=clock.new_node_id)
-    if cluster_map is memory.committed_map:
+    state = to_persistent_state(saved, clock.new_node_id)
+    cluster_map = with_planned_members(state.committed_map, nodes, state.host_id, new_id=clock.new_node_id)
+    if cluster_map is state.committed_map:
         return
-    if not cluster_map.has_quorum({memory.host_id}):
+    if not cluster_map.has_quorum({state.host_id}):
         raise PlanError(
             "cannot add nodes while the bus is stopped: the cluster has other voters, which must agree"
         )
     state_file.save(
         attrs.evolve(
-            memory, acceptor_state=attrs.evolve(memory.acceptor_state, accepted=cluster_map), cluster_map=None
+            state, acceptor_state=attrs.evolve(state.acceptor_state, accepted=cluster_map), cluster_map=None
         )
     )
 
@@ -94,7 +94,7 @@ def rebuild_state(
         cluster_settings: The cluster-wide settings, sorted by name.
 
     Raises:
-        NothingKnownError: no node has saved a view.
+        NoSavedViewError: no node has saved a view.
         OtherHostsError: the cluster has nodes on other hosts. Rebuilding on each host would cause a split
             brain.
         OSError: the file cannot be written.
@@ -106,9 +106,9 @@ def rebuild_state(
         default=None,
     )
     if newest is None:
-        raise NothingKnownError("no node has saved a view of this cluster")
-    if elsewhere := [node.name for node in newest.nodes if node.node_id not in nodes]:
-        raise OtherHostsError(f"the cluster has nodes on other hosts, such as {elsewhere[0]}")
+        raise NoSavedViewError("no node has saved a view of this cluster")
+    if remote_nodes := [node.name for node in newest.nodes if node.node_id not in nodes]:
+        raise OtherHostsError(f"the cluster has nodes on other hosts, such as {remote_nodes[0]}")
     host_id = clock.new_node_id()
     cluster_map = cluster_map_from_view(newest, host_id)
     if cluster_settings:

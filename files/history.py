@@ -18,14 +18,14 @@ from pycluster.runtime.text import lines_of
 log = logging.getLogger(__name__)
 
 HISTORY_NAME = "history.jsonl"
-EARLIER_NAME = "history.log"
+LEGACY_HISTORY_NAME = "history.log"
 """The file's name in earlier releases. It was changed because log rotation tools deleted the history."""
 HISTORY_BYTES_MAX = 16 * 1024 * 1024
 """The file is rotated at this size, and one rotated file is kept."""
 
 
 @attrs.frozen(kw_only=True)
-class Passage:
+class FailoverRecord:
     """The record of one failover or switchover: one line of the file.
 
     Attributes:
@@ -65,8 +65,8 @@ class Passage:
     after_at: str = attrs.field(default="", metadata={LATER: True})
 
 
-def passage(change: PrimaryChange, cluster_map: ClusterMap, **seen: object) -> Passage:
-    """Build the record of a primary change. `seen` supplies the fields that the controller does not know."""
+def failover_record(change: PrimaryChange, cluster_map: ClusterMap, **observed: object) -> FailoverRecord:
+    """Build the record of a primary change. `observed` supplies the fields that the controller does not know."""
     names = {member.node_id: member.name for member in cluster_map.members}
     shard = cluster_map.shards_by_id[change.shard_id]
     before_id = "" if change.old_primary is None else change.old_primary.node_id
@@ -77,7 +77,7 @@ def passage(change: PrimaryChange, cluster_map: ClusterMap, **seen: object) -> P
         "after": names[after_id],
         "offsets": {cluster_map.names[node_id]: offset for node_id, offset in change.offsets.items()},
         "decided_ms": change.decided_ms - change.began_ms,
-        **seen,
+        **observed,
     }
     if len({member.host_id for member in cluster_map.members}) > 1:
         fields |= {
@@ -86,7 +86,7 @@ def passage(change: PrimaryChange, cluster_map: ClusterMap, **seen: object) -> P
             "before_at": cluster_map.names.get(before_id, ""),
             "after_at": cluster_map.names[after_id],
         }
-    return Passage(**fields)  # type: ignore[arg-type]
+    return FailoverRecord(**fields)  # type: ignore[arg-type]
 
 
 class HistoryFile:
@@ -97,56 +97,60 @@ class HistoryFile:
 
     def append(self, line: attrs.AttrsInstance) -> None:
         """Append one record, after rotating the file if it is full."""
-        text = json.dumps(attrs.asdict(line, filter=_is_written), ensure_ascii=False) + "\n"
+        text = json.dumps(attrs.asdict(line, filter=_should_serialize), ensure_ascii=False) + "\n"
         try:
             if self.path.exists() and self.path.stat().st_size > HISTORY_BYTES_MAX:
-                self.path.replace(_full(self.path))
+                self.path.replace(_rotated_path(self.path))
             with self.path.open("a", encoding="utf-8") as file:
                 file.write(text)
         except OSError as exc:
             log.error("cannot write %s: %s", self.path, exc)
 
 
-def read_history(path: Path, *, bytes_max: int = HISTORY_BYTES_MAX) -> list[Passage]:
+def read_history(path: Path, *, bytes_max: int = HISTORY_BYTES_MAX) -> list[FailoverRecord]:
     """Read all valid records, oldest first. A line that was truncated by a crash is skipped.
 
     Args:
         path: The history file. Rotated and legacy files in the same directory are read too.
         bytes_max: The maximum number of bytes to read from the end of each file.
     """
-    earlier = path.with_name(EARLIER_NAME)
-    files = (_full(earlier), earlier, _full(path), path)
-    return passages_of(line for file in files for line in last_lines(file, bytes_max))
+    legacy = path.with_name(LEGACY_HISTORY_NAME)
+    files = (_rotated_path(legacy), legacy, _rotated_path(path), path)
+    return parse_failover_records(line for file in files for line in last_lines(file, bytes_max))
 
 
 def newest_lines(path: Path, bytes_max: int) -> list[str]:
     """Return the last lines of the file, preceded by those of the legacy file, up to `bytes_max` in total."""
     lines = last_lines(path, bytes_max)
-    left = bytes_max - sum(len(line.encode()) + 1 for line in lines)
-    return [*last_lines(path.with_name(EARLIER_NAME), left), *lines] if left > 0 else lines
+    remaining_bytes = bytes_max - sum(len(line.encode()) + 1 for line in lines)
+    return (
+        [*last_lines(path.with_name(LEGACY_HISTORY_NAME), remaining_bytes), *lines]
+        if remaining_bytes > 0
+        else lines
+    )
 
 
-def _full(path: Path) -> Path:
+def _rotated_path(path: Path) -> Path:
     """Return the path to which a full file is rotated."""
     return path.with_name(f"{path.name}.1")
 
 
-def passages_of(lines: Iterable[str]) -> list[Passage]:
+def parse_failover_records(lines: Iterable[str]) -> list[FailoverRecord]:
     """Parse history lines into records, oldest first."""
-    known = {field.name for field in attrs.fields(Passage)}
-    passages: list[Passage] = []
+    known = {field.name for field in attrs.fields(FailoverRecord)}
+    records: list[FailoverRecord] = []
     for line in lines:
         try:
             # Ignore fields that a later release has added.
             fields = {name: value for name, value in json.loads(line).items() if name in known}
-            passages.append(Passage(**fields))
+            records.append(FailoverRecord(**fields))
         except (ValueError, TypeError, AttributeError):
             log.warning("skipped a corrupt line in the failover history: %.80s", line)
     # Lines may be out of order, because a record is written only after waiting for the first write.
-    return sorted(passages, key=lambda each: each.unix_ms)
+    return sorted(records, key=lambda each: each.unix_ms)
 
 
-def _is_written(field: "attrs.Attribute[Any]", value: object) -> bool:
+def _should_serialize(field: "attrs.Attribute[Any]", value: object) -> bool:
     """Whether to serialize a field. The multi-host fields are omitted at their defaults, because the first
     release skips lines with unknown fields.
     """

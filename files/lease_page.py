@@ -12,8 +12,8 @@ from pathlib import Path
 
 PAGE_NAME = "lease"
 PAGE_BYTES = 4_096
-TEXT_BYTES = 1_024
-ENDLESS = 2**64 - 1
+MESSAGE_BYTES = 1_024
+NO_EXPIRY = 2**64 - 1
 
 
 class LeasePage:
@@ -31,32 +31,32 @@ class LeasePage:
             self._memory = mmap.mmap(descriptor, PAGE_BYTES)
         finally:
             os.close(descriptor)
-        self._numbers = memoryview(self._memory)[:16].cast("Q")
+        self._header = memoryview(self._memory)[:16].cast("Q")
 
     def write(self, until_ms: int | None) -> None:
         """Set the lease expiry, on the clock that includes suspended time. None means that it never
         expires.
         """
-        self._numbers[0] = ENDLESS if until_ms is None else until_ms
+        self._header[0] = NO_EXPIRY if until_ms is None else until_ms
 
     @property
     def until_ms(self) -> int:
-        """The lease expiry, which may be in the past, or :data:`ENDLESS` if the lease never expires."""
-        return self._numbers[0]
+        """The lease expiry, which may be in the past, or :data:`NO_EXPIRY` if the lease never expires."""
+        return self._header[0]
 
-    def explain(self, text: str) -> None:
+    def set_error_message(self, text: str) -> None:
         """Set the error message that clients receive while the lease is expired."""
         # Double buffering: write to the inactive slot, so that the message that nodes may be reading stays
         # intact.
-        other = 1 - self._numbers[1] % 2
-        start = (1 + other) * TEXT_BYTES
-        whole = text.encode()[: TEXT_BYTES - 1]
-        self._memory[start : start + len(whole) + 1] = whole + b"\0"
-        self._numbers[1] = other
+        inactive = 1 - self._header[1] % 2
+        start = (1 + inactive) * MESSAGE_BYTES
+        encoded = text.encode()[: MESSAGE_BYTES - 1]
+        self._memory[start : start + len(encoded) + 1] = encoded + b"\0"
+        self._header[1] = inactive
 
     def close(self) -> None:
         """Unmap the page. Nodes can still read it."""
-        self._numbers.release()
+        self._header.release()
         self._memory.close()
 
 
@@ -73,8 +73,8 @@ def read_page(directory: Path) -> tuple[int | None, str]:
     except FileNotFoundError:
         return None, ""
     until_ms, number = (int.from_bytes(page[start : start + 8], sys.byteorder) for start in (0, 8))
-    text = page[(1 + number % 2) * TEXT_BYTES :].partition(b"\0")[0].decode("utf-8", "replace")
-    return None if until_ms == ENDLESS else until_ms, text
+    text = page[(1 + number % 2) * MESSAGE_BYTES :].partition(b"\0")[0].decode("utf-8", "replace")
+    return None if until_ms == NO_EXPIRY else until_ms, text
 
 
 def remove_page(directory: Path) -> None:

@@ -6,49 +6,56 @@ from contextlib import suppress
 
 import attrs
 
-_NUMBERS, _NUMBER_BYTES, _NAMES_OFFSET = 4, 8, 64
+_FIELD_COUNT, _FIELD_BYTES, _NAMES_OFFSET = 4, 8, 64
 
 
 @attrs.frozen(kw_only=True)
-class Signs:
+class HeartbeatSample:
     """One reading of a node's heartbeat page.
 
     Attributes:
-        turns: A counter that advances with the node's event loop. It is odd while the node is working.
+        loop_counter: A counter that advances with the node's event loop. It is odd while the node is working.
         command: The command being executed; empty if none.
-        stream_end: The node's replication offset, in bytes.
-        counted_end: The offset `COUNTS_WITHIN_MS` earlier, which a replica must have reached to be up to
+        replication_offset: The node's replication offset, in bytes.
+        up_to_date_offset: The offset `COUNTS_WITHIN_MS` earlier, which a replica must have reached to be up to
             date. 0 if the node runs an earlier release that does not report it.
     """
 
-    turns: int
+    loop_counter: int
     command: str
-    stream_end: int
-    counted_end: int = 0
+    replication_offset: int
+    up_to_date_offset: int = 0
 
     @property
-    def is_asleep(self) -> bool:
+    def is_idle(self) -> bool:
         """Whether the node was idle, waiting for events."""
-        return self.turns % 2 == 0
+        return self.loop_counter % 2 == 0
 
 
-class LifePage:
+class HeartbeatPage:
     """The heartbeat page of one process. It stays readable after the process has exited."""
 
     def __init__(self, pid: int, descriptor: int) -> None:
         """Open the page. Raises `OSError` if the process has exited or has no such file descriptor."""
         self._file = os.open(f"/proc/{pid}/fd/{descriptor}", os.O_RDONLY | os.O_CLOEXEC)
-        self._names = os.pread(self._file, 1 << 20, _NAMES_OFFSET).decode("ascii", "replace").splitlines()
-
-    def read(self) -> Signs:
-        """Read the current heartbeat."""
-        data = os.pread(self._file, _NUMBERS * _NUMBER_BYTES, 0)
-        turns, command, stream_end, counted_end = (
-            int.from_bytes(data[start : start + _NUMBER_BYTES], sys.byteorder)
-            for start in range(0, _NUMBERS * _NUMBER_BYTES, _NUMBER_BYTES)
+        self._command_names = (
+            os.pread(self._file, 1 << 20, _NAMES_OFFSET).decode("ascii", "replace").splitlines()
         )
-        name = self._names[command - 1] if 0 < command <= len(self._names) else ""
-        return Signs(turns=turns, command=name, stream_end=stream_end, counted_end=counted_end)
+
+    def read(self) -> HeartbeatSample:
+        """Read the current heartbeat."""
+        data = os.pread(self._file, _FIELD_COUNT * _FIELD_BYTES, 0)
+        loop_counter, command, replication_offset, up_to_date_offset = (
+            int.from_bytes(data[start : start + _FIELD_BYTES], sys.byteorder)
+            for start in range(0, _FIELD_COUNT * _FIELD_BYTES, _FIELD_BYTES)
+        )
+        name = self._command_names[command - 1] if 0 < command <= len(self._command_names) else ""
+        return HeartbeatSample(
+            loop_counter=loop_counter,
+            command=name,
+            replication_offset=replication_offset,
+            up_to_date_offset=up_to_date_offset,
+        )
 
     def close(self) -> None:
         with suppress(OSError):

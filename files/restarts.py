@@ -45,12 +45,12 @@ class Hang:
 Entry = TypeVar("Entry", Restart, Hang)
 
 
-def restarts_of(lines: Iterable[str]) -> list[Restart]:
+def parse_restarts(lines: Iterable[str]) -> list[Restart]:
     """Parse the `Restart` records in `lines`, skipping other kinds, such as failover records."""
     return _entries(lines, Restart)
 
 
-def hangs_of(lines: Iterable[str]) -> list[Hang]:
+def parse_hangs(lines: Iterable[str]) -> list[Hang]:
     """Parse the `Hang` records in `lines`, skipping other kinds."""
     return _entries(lines, Hang)
 

@@ -5,15 +5,15 @@ from pathlib import Path
 
 from pycluster.cluster.votes.memory import PersistentState
 from pycluster.files.state_format import (
-    Saved,
-    ViewState,
-    area,
+    LegacyState,
+    ParsedStateFile,
     area_bytes_for,
     area_offset,
-    body_of,
-    header,
+    encode_area,
+    encode_body,
+    encode_header,
+    format_version_for,
     parse,
-    version_for,
 )
 from pycluster.runtime.files import sync_directory
 
@@ -21,50 +21,50 @@ from pycluster.runtime.files import sync_directory
 class StateFile:
     """The state file of one host. Only one writer may use it at a time."""
 
-    def __init__(self, path: Path, *, number: int = 0, area_bytes: int = 0, version: int = 0) -> None:
+    def __init__(self, path: Path, *, seq: int = 0, area_bytes: int = 0, version: int = 0) -> None:
         self.path = path
         self._version = version
-        self._number = number
+        self._seq = seq
         self._area_bytes = area_bytes
 
-    def save(self, memory: PersistentState) -> None:
+    def save(self, state: PersistentState) -> None:
         """Persist the state atomically: after a crash, the file holds the new or the previous state.
 
         Raises:
             OSError: the file cannot be written.
         """
-        body, version = body_of(memory), version_for(memory)
-        content = area(self._number + 1, body)
+        body, version = encode_body(state), format_version_for(state)
+        content = encode_area(self._seq + 1, body)
         if len(content) > self._area_bytes or version != self._version:
             self._replace(body, version)
             return
         with self.path.open("r+b") as file:
-            file.seek(area_offset(self._number + 1, self._area_bytes))
+            file.seek(area_offset(self._seq + 1, self._area_bytes))
             file.write(content)
             file.flush()
             os.fdatasync(file.fileno())
-        self._number += 1
+        self._seq += 1
 
     def _replace(self, body: bytes, version: int) -> None:
         """Atomically replace the file with one in this format version, whose areas are large enough for
         `body`.
         """
-        area_bytes, number = area_bytes_for(body), self._number + 1
+        area_bytes, seq = area_bytes_for(body), self._seq + 1
         temporary = self.path.with_suffix(".tmp")
         with temporary.open("wb") as file:
-            file.write(header(area_bytes, version))
+            file.write(encode_header(area_bytes, version))
             # Write real zeros instead of leaving a hole, so that later saves cannot fail on a full disk.
             file.write(bytes(2 * area_bytes))
-            file.seek(area_offset(number, area_bytes))
-            file.write(area(number, body))
+            file.seek(area_offset(seq, area_bytes))
+            file.write(encode_area(seq, body))
             file.flush()
             os.fsync(file.fileno())
         temporary.replace(self.path)
         sync_directory(self.path.parent)
-        self._number, self._area_bytes, self._version = number, area_bytes, version
+        self._seq, self._area_bytes, self._version = seq, area_bytes, version
 
 
-def load(path: Path) -> tuple[StateFile, PersistentState | ViewState]:
+def load(path: Path) -> tuple[StateFile, PersistentState | LegacyState]:
     """Read a state file. Return a `StateFile` for further saves, and the file's contents.
 
     Raises:
@@ -72,7 +72,7 @@ def load(path: Path) -> tuple[StateFile, PersistentState | ViewState]:
         OSError: the file cannot be read.
     """
     saved = parse(path.read_bytes())
-    if isinstance(saved, Saved):
-        file = StateFile(path, number=saved.number, area_bytes=saved.area_bytes, version=saved.version)
-        return file, saved.memory
+    if isinstance(saved, ParsedStateFile):
+        file = StateFile(path, seq=saved.seq, area_bytes=saved.area_bytes, version=saved.version)
+        return file, saved.state
     return StateFile(path), saved

@@ -56,7 +56,7 @@ class StateFileError(Exception):
 
 
 @attrs.frozen(kw_only=True)
-class ViewState:
+class LegacyState:
     """The contents of a state file in format version 1."""
 
     incarnation: int = attrs.field(validator=[instance_of(int), is_counter])
@@ -64,16 +64,16 @@ class ViewState:
 
 
 @attrs.frozen(kw_only=True)
-class Saved:
+class ParsedStateFile:
     """The contents of a state file, with the layout information needed for the next save."""
 
-    memory: PersistentState
-    number: int
+    state: PersistentState
+    seq: int
     area_bytes: int
     version: int = FORMAT_VERSION
 
 
-def memory_of(saved: PersistentState | ViewState, new_id: Callable[[], str]) -> PersistentState:
+def to_persistent_state(saved: PersistentState | LegacyState, new_id: Callable[[], str]) -> PersistentState:
     """Return the persistent state, converting it from format version 1 if needed with a host id from
     `new_id`.
     """
@@ -91,36 +91,36 @@ def area_bytes_for(body: bytes) -> int:
     return size
 
 
-def version_for(memory: PersistentState) -> int:
+def format_version_for(state: PersistentState) -> int:
     """Return the format version needed to store this state."""
-    cluster_maps = (memory.acceptor_state.accepted, memory.cluster_map)
+    cluster_maps = (state.acceptor_state.accepted, state.cluster_map)
     has_settings = any(cluster_map is not None and cluster_map.has_settings for cluster_map in cluster_maps)
     return FORMAT_WITH_SETTINGS if has_settings else FORMAT_VERSION
 
 
-def header(area_bytes: int, version: int = FORMAT_VERSION) -> bytes:
+def encode_header(area_bytes: int, version: int = FORMAT_VERSION) -> bytes:
     """Encode the header of a file with areas of this size."""
     prefix = MAGIC + version.to_bytes(4, "big") + area_bytes.to_bytes(4, "big")
     return (prefix + _digest(prefix)).ljust(HEADER_BYTES, b"\0")
 
 
-def body_of(memory: PersistentState) -> bytes:
+def encode_body(state: PersistentState) -> bytes:
     """Encode the persistent state as CBOR."""
-    return cbor2.dumps(to_plain(memory))
+    return cbor2.dumps(to_plain(state))
 
 
-def area(number: int, body: bytes) -> bytes:
+def encode_area(seq: int, body: bytes) -> bytes:
     """Encode an area: sequence number, length, checksum and body."""
-    prefix = number.to_bytes(8, "big") + len(body).to_bytes(4, "big")
+    prefix = seq.to_bytes(8, "big") + len(body).to_bytes(4, "big")
     return prefix + _digest(prefix + body) + body
 
 
-def area_offset(number: int, area_bytes: int) -> int:
+def area_offset(seq: int, area_bytes: int) -> int:
     """Return the file offset of the area that this sequence number is written to."""
-    return HEADER_BYTES + number % 2 * area_bytes
+    return HEADER_BYTES + seq % 2 * area_bytes
 
 
-def parse(data: bytes) -> Saved | ViewState:
+def parse(data: bytes) -> ParsedStateFile | LegacyState:
     """Parse the contents of a state file.
 
     Raises:
@@ -144,11 +144,13 @@ def parse(data: bytes) -> Saved | ViewState:
     if len(data) != HEADER_BYTES + 2 * area_bytes:
         raise StateFileError(f"the file has {len(data)} bytes instead of {HEADER_BYTES + 2 * area_bytes}")
     areas = (data[HEADER_BYTES : HEADER_BYTES + area_bytes], data[HEADER_BYTES + area_bytes :])
-    whole = [found for each in areas if (found := _parse_area(each)) is not None]
-    if not whole:
+    valid = [found for each in areas if (found := _parse_area(each)) is not None]
+    if not valid:
         raise StateFileError("both copies of the state in the file are corrupt")
-    number, body = max(whole)
-    return Saved(memory=_decode(PersistentState, body), number=number, area_bytes=area_bytes, version=version)
+    seq, body = max(valid)
+    return ParsedStateFile(
+        state=_decode(PersistentState, body), seq=seq, area_bytes=area_bytes, version=version
+    )
 
 
 def _parse_area(data: bytes) -> tuple[int, bytes] | None:
@@ -159,7 +161,7 @@ def _parse_area(data: bytes) -> tuple[int, bytes] | None:
     return int.from_bytes(prefix[:8], "big"), body
 
 
-def _parse_view(data: bytes) -> ViewState:
+def _parse_view(data: bytes) -> LegacyState:
     prefix, digest = data[:_PREFIX_BYTES], data[_PREFIX_BYTES : _PREFIX_BYTES + _DIGEST_BYTES]
     body = data[_PREFIX_BYTES + _DIGEST_BYTES :]
     length = int.from_bytes(prefix[len(MAGIC) + 4 :], "big")
@@ -167,13 +169,13 @@ def _parse_view(data: bytes) -> ViewState:
         raise StateFileError(f"the body has {len(body)} bytes instead of {length}")
     if digest != _digest(prefix + body):
         raise StateFileError("checksum mismatch: the file is corrupt")
-    return _decode(ViewState, body, without="accepted_claims")
+    return _decode(LegacyState, body, ignored_field="accepted_claims")
 
 
-def _decode(kind: type[T], body: bytes, without: str = "") -> T:
+def _decode(kind: type[T], body: bytes, ignored_field: str = "") -> T:
     try:
         fields = decode_body(body)
-        fields.pop(without, None)
+        fields.pop(ignored_field, None)
         return from_plain(kind, fields, "state")
     except (FrameError, MessageError) as exc:
         raise StateFileError(str(exc)) from exc

@@ -33,7 +33,7 @@ def load_view(directory: Path) -> ClusterView | None:
         return None
 
 
-def kept_version(directory: Path, cluster_id: str) -> int:
+def saved_map_version(directory: Path, cluster_id: str) -> int:
     """Return the cluster map version of the saved view, or 0 if no view of this cluster is saved.
 
     This is cheaper than :func:`load_view`.
@@ -43,7 +43,7 @@ def kept_version(directory: Path, cluster_id: str) -> int:
     return version if fields.get("cluster_id") == cluster_id and isinstance(version, int) else 0
 
 
-def kept_shard(directory: Path, node_id: NodeId) -> ShardId | None:
+def saved_shard_id(directory: Path, node_id: NodeId) -> ShardId | None:
     """Return a node's shard according to its saved view, or None if there is no view or the node is not in
     it.
     """
@@ -56,7 +56,7 @@ def _load(directory: Path) -> dict[str, Any] | None:
     try:
         data = (directory / VIEW_NAME).read_bytes()
         digest, body = data[:_DIGEST_BYTES], data[_DIGEST_BYTES:]
-        is_whole = digest == hashlib.blake2b(body, digest_size=_DIGEST_BYTES).digest()
-        return decode_body(body) if is_whole else None
+        is_intact = digest == hashlib.blake2b(body, digest_size=_DIGEST_BYTES).digest()
+        return decode_body(body) if is_intact else None
     except (OSError, FrameError):
         return None

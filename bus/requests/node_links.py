@@ -28,7 +28,7 @@ from pycluster.cluster.messages.runs import (
 )
 from pycluster.cluster.view import ClusterView, NodeId
 from pycluster.files.lease_page import PAGE_NAME
-from pycluster.files.life_page import LifePage
+from pycluster.files.life_page import HeartbeatPage
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.processes import ProcessIdentity
@@ -232,12 +232,12 @@ class NodeLinks:
                 await self._runner.newly_published.wait()
 
 
-def _open_heartbeat_page(hello: NodeHello) -> LifePage | None:
+def _open_heartbeat_page(hello: NodeHello) -> HeartbeatPage | None:
     """Open a node's heartbeat page. Without it, the bus can detect a stopped process but not a hung one."""
     if hello.heartbeat_page_fd is None:
         return None
     try:
-        return LifePage(hello.pid, hello.heartbeat_page_fd)
+        return HeartbeatPage(hello.pid, hello.heartbeat_page_fd)
     except OSError as exc:
         log.warning("cannot read the heartbeat page of process %d: %s", hello.pid, exc)
         return None

@@ -28,8 +28,8 @@ from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
 from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, ShardId
 from pycluster.cluster.votes.memory import PersistentState
 from pycluster.cluster.votes.outbox import Envelope
-from pycluster.files.history import HistoryFile, passage
-from pycluster.files.life_page import LifePage
+from pycluster.files.history import HistoryFile, failover_record
+from pycluster.files.life_page import HeartbeatPage
 from pycluster.files.state_file import StateFile
 from pycluster.runtime import clock
 from pycluster.runtime.processes import ProcessIdentity
@@ -198,7 +198,9 @@ class HostRunner:
             with self.events():
                 pass
 
-    def watch(self, incarnation: Incarnation, process: ProcessIdentity, page: LifePage | None = None) -> None:
+    def watch(
+        self, incarnation: Incarnation, process: ProcessIdentity, page: HeartbeatPage | None = None
+    ) -> None:
         """Watch an incarnation's process and report its exit to the state machine."""
         if (known := self._processes.get(incarnation)) is not None:
             if known.page is None:
@@ -237,7 +239,7 @@ class HostRunner:
         lost = (
             None
             if end is None or end.heartbeat is None or offset is None
-            else end.heartbeat.stream_end - offset
+            else end.heartbeat.replication_offset - offset
         )
         first_write_ms = None
         try:
@@ -245,7 +247,7 @@ class HostRunner:
         finally:
             # Record it even if the bus exits meanwhile: adding a plain port restarts the bus immediately.
             self._history.append(
-                passage(
+                failover_record(
                     change,
                     cluster_map,
                     unix_ms=unix_ms,
@@ -266,7 +268,7 @@ class HostRunner:
         end_ms = clock.boottime_ms() + FIRST_WRITE_TIMEOUT_MS
         while watched is not None and initial is not None and clock.boottime_ms() < end_ms:
             heartbeat = watched.read_heartbeat()
-            if heartbeat is not None and heartbeat.stream_end > initial.stream_end:
+            if heartbeat is not None and heartbeat.replication_offset > initial.replication_offset:
                 return clock.boottime_ms() - change.began_ms
             await trio.sleep(FIRST_WRITE_POLL_S)
         return None

@@ -46,7 +46,7 @@ class SharedLease:
             or is_expired is not self._message_inputs[1]
         ):
             self._message_inputs = message_inputs
-            self._page.explain(
+            self._page.set_error_message(
                 lease_expired_message(host.cluster_map, host.host_id, unix_ms if is_expired else None)
             )
 

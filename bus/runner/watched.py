@@ -7,7 +7,7 @@ import attrs
 from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.copies import MAX_REPLICA_LAG_MS
 from pycluster.cluster.messages.runs import FinalPosition
-from pycluster.files.life_page import LifePage, Signs
+from pycluster.files.life_page import HeartbeatPage, HeartbeatSample
 from pycluster.runtime import clock
 from pycluster.runtime.processes import ProcessIdentity
 
@@ -17,7 +17,7 @@ class ProcessExit:
     """Details of an incarnation's exit."""
 
     incarnation: Incarnation
-    heartbeat: Signs | None
+    heartbeat: HeartbeatSample | None
     is_hung: bool
 
 
@@ -44,10 +44,10 @@ class WatchedProcess:
     """An incarnation's process and its heartbeat page, if any."""
 
     process: ProcessIdentity
-    page: LifePage | None = None
+    page: HeartbeatPage | None = None
     is_hung: bool = False
     """Whether the process was killed for being unresponsive."""
-    _last_heartbeat: Signs | None = attrs.field(default=None, init=False)
+    _last_heartbeat: HeartbeatSample | None = attrs.field(default=None, init=False)
     _cpu_ticks: int = attrs.field(default=0, init=False)
     _offsets: OffsetHistory = attrs.field(factory=OffsetHistory, init=False)
 
@@ -62,14 +62,18 @@ class WatchedProcess:
         if self.page is None:
             return True
         before, self._last_heartbeat = self._last_heartbeat, self.page.read()
-        self._offsets.record(self._last_heartbeat.stream_end, now_ms=clock.boottime_ms())
-        if self._last_heartbeat.is_asleep or before is None or before.turns != self._last_heartbeat.turns:
+        self._offsets.record(self._last_heartbeat.replication_offset, now_ms=clock.boottime_ms())
+        if (
+            self._last_heartbeat.is_idle
+            or before is None
+            or before.loop_counter != self._last_heartbeat.loop_counter
+        ):
             return True
         cpu_ticks_before, self._cpu_ticks = self._cpu_ticks, self.process.cpu_ticks()
         is_busy = self._cpu_ticks != cpu_ticks_before or self.process.waits_for_disk()
         return bool(self._last_heartbeat.command) and is_busy
 
-    def read_heartbeat(self) -> Signs | None:
+    def read_heartbeat(self) -> HeartbeatSample | None:
         """Return the latest heartbeat. It remains readable after the process exits, until :meth:`close`."""
         return None if self.page is None else self.page.read()
 
@@ -78,10 +82,10 @@ class WatchedProcess:
         heartbeat = self.read_heartbeat()
         if heartbeat is None:
             return None
-        self._offsets.record(heartbeat.stream_end, now_ms=clock.boottime_ms())
+        self._offsets.record(heartbeat.replication_offset, now_ms=clock.boottime_ms())
         return FinalPosition(
             incarnation=incarnation,
-            offset=heartbeat.stream_end,
+            offset=heartbeat.replication_offset,
             up_to_date_offset=self._offsets.in_sync_offset,
         )
 

@@ -9,7 +9,7 @@ from functools import partial
 import trio
 
 from pycluster.cluster.messages.known_view import CachedView
-from pycluster.files.view_file import kept_shard
+from pycluster.files.view_file import saved_shard_id
 from pycluster.node._engine import EngineError
 from pycluster.node.baseline import present_settings
 from pycluster.node.commands.acl import AclFileCommands
@@ -107,7 +107,7 @@ async def serve_member(
     turns = Turns()
     plain_port = PlainPort(engine, turns, spec.plain_sockets, spec.memcached_ports)
     stored = loading.find(engine, spec.directory, is_member=True, left=left_shards(spec.directory))
-    origin = DataOrigin(spec.directory, stored, kept_shard(spec.directory, spec.node_id))
+    origin = DataOrigin(spec.directory, stored, saved_shard_id(spec.directory, spec.node_id))
     written_ms = None if stored is None else stored.written_ms
     export = None if spec.plain_port else SlotExport(engine, turns)
     copy = ShardCopy(engine, replication, turns, origin, written_ms, part=plain_port.part, export=export)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import attrs
 import click
 
-from pycluster.files.history import HISTORY_BYTES_MAX, Passage
+from pycluster.files.history import HISTORY_BYTES_MAX, FailoverRecord
 from pycluster.runtime.escaping import escape_line
 from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.commands.options import directory_option
@@ -68,7 +68,7 @@ def history(*, path: Path, as_json: bool, follow: bool) -> None:
         trio.run(_follow, news, past.passages, as_json)
 
 
-async def _follow(news: "News", shown: Sequence[Passage], as_json: bool) -> None:
+async def _follow(news: "News", shown: Sequence[FailoverRecord], as_json: bool) -> None:
     """Print new events until a signal arrives."""
     import trio
 
@@ -102,7 +102,7 @@ def _time_of(unix_ms: int) -> str:
     return datetime.fromtimestamp(unix_ms / 1_000).astimezone().isoformat(" ", "milliseconds")
 
 
-def line_of(passage: Passage) -> str:
+def line_of(passage: FailoverRecord) -> str:
     """Format a failover record as one line."""
     when = _time_of(passage.unix_ms)
     before, after = passage.before_at or passage.before, passage.after_at or passage.after

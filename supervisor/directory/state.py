@@ -46,7 +46,7 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
         SupervisorError: the state file cannot be written.
     """
     from pycluster.cluster.charter.common_settings import ClusterSetting
-    from pycluster.files.first_state import STATE_NAME, NothingKnownError, OtherHostsError, rebuild_state
+    from pycluster.files.first_state import STATE_NAME, NoSavedViewError, OtherHostsError, rebuild_state
 
     path = directory.path / STATE_NAME
     try:
@@ -74,7 +74,7 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
             f"{path} cannot be rebuilt: {exc}. If the other hosts are still running, delete "
             f"{directory.path} and join this host to the cluster again"
         ) from exc
-    except NothingKnownError as exc:
+    except NoSavedViewError as exc:
         raise InputError(f"{path} cannot be rebuilt: {exc}") from exc
     except OSError as exc:
         raise file_error(f"cannot use {path}", exc) from exc
@@ -94,14 +94,14 @@ def problem_of_state(directory: ClusterDirectory, config: ClusterConfig) -> str:
     """
     from pycluster.files.first_state import STATE_NAME
     from pycluster.files.state_file import load
-    from pycluster.files.state_format import StateFileError, memory_of
-    from pycluster.files.view_file import kept_version
+    from pycluster.files.state_format import StateFileError, to_persistent_state
+    from pycluster.files.view_file import saved_map_version
     from pycluster.runtime import clock
 
     path = directory.path / STATE_NAME
     # Read the nodes' versions first: the state file is always written before a node receives its version.
     folders = map(directory.node_directory, config.staying_nodes)
-    kept = max((kept_version(folder, config.cluster_id) for folder in folders), default=0)
+    kept = max((saved_map_version(folder, config.cluster_id) for folder in folders), default=0)
     followed = max((each.version for each in config.common.values()), default=0)
     try:
         _state_file, saved = load(path)
@@ -112,7 +112,7 @@ def problem_of_state(directory: ClusterDirectory, config: ClusterConfig) -> str:
         return "is missing" if directory.bus_log.exists() else ""
     except StateFileError as exc:
         return f"is corrupt ({exc})"
-    memory = memory_of(saved, clock.new_node_id)
+    memory = to_persistent_state(saved, clock.new_node_id)
     cluster_map = memory.committed_map
     if cluster_map.cluster_id != config.cluster_id:
         return f"belongs to another cluster ({cluster_map.cluster_id:.8})"
@@ -243,11 +243,11 @@ def load_memory(directory: ClusterDirectory) -> "PersistentState":
     """Read the persistent state of this host's bus. Raises `SupervisorError`."""
     from pycluster.files.first_state import STATE_NAME
     from pycluster.files.state_file import load
-    from pycluster.files.state_format import StateFileError, memory_of
+    from pycluster.files.state_format import StateFileError, to_persistent_state
     from pycluster.runtime import clock
 
     try:
         _state_file, saved = load(directory.path / STATE_NAME)
     except (OSError, StateFileError) as exc:
         raise SupervisorError(f"{directory.path / STATE_NAME}: {exc}") from exc
-    return memory_of(saved, clock.new_node_id)
+    return to_persistent_state(saved, clock.new_node_id)

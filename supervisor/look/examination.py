@@ -14,7 +14,7 @@ from pycluster.cluster.slots import SLOT_COUNT, SlotRange
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeRecord
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.state_file import load
-from pycluster.files.state_format import memory_of
+from pycluster.files.state_format import to_persistent_state
 from pycluster.files.view_file import VIEW_NAME, load_view
 from pycluster.runtime import clock
 from pycluster.runtime.client_sockets import socket_folder, socket_path
@@ -235,7 +235,7 @@ def read_files(directory: ClusterDirectory, config: ClusterConfig) -> Files:
 
 def _with_state(files: Files) -> Files:
     _state_file, saved = load(files.state_path)
-    memory = memory_of(saved, clock.new_node_id)
+    memory = to_persistent_state(saved, clock.new_node_id)
     cluster_map = memory.committed_map
     return attrs.evolve(
         files,

@@ -7,7 +7,7 @@ import attrs
 
 from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.slots import from_bitset, to_bitset
-from pycluster.files.history import Passage
+from pycluster.files.history import FailoverRecord
 from pycluster.files.restarts import KILLED, RESUMED, SPARED, Hang, Restart
 
 
@@ -27,7 +27,7 @@ class Happening:
     kind: str
     text: str
     reason: str = ""
-    passage: Passage | None = None
+    passage: FailoverRecord | None = None
 
     def __str__(self) -> str:
         return f"{self.text}: {self.reason}" if self.reason else self.text
@@ -64,7 +64,7 @@ def of_hang(hang: Hang, host: str = "") -> Happening:
     return Happening(unix_ms=hang.unix_ms, kind="hang", text=f"{place}{hang.process} {text}")
 
 
-def of_passage(passage: Passage) -> Happening:
+def of_passage(passage: FailoverRecord) -> Happening:
     """Build the event for a change of primary."""
     before, after = passage.before_at or passage.before, passage.after_at or passage.after
     reason = f"{passage.reason} in {passage.command.upper()}" if passage.command else passage.reason

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from pycluster.files.history import HISTORY_NAME, Passage, passages_of, read_history
+from pycluster.files.history import HISTORY_NAME, FailoverRecord, parse_failover_records, read_history
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import has_other_hosts, load_cluster_map
@@ -31,7 +31,7 @@ class Past:
     queried.
     """
 
-    passages: tuple[Passage, ...]
+    passages: tuple[FailoverRecord, ...]
     missing: tuple[str, ...] = ()
 
 
@@ -50,7 +50,9 @@ def past_of_all(directory: ClusterDirectory, *, bytes_max: int, asks_voters: boo
     from pycluster.bus.runner.shared_lease import host_display_name
 
     answers = trio.run(ask_others, directory, bytes_max, asks_voters)
-    others = [with_address(each, host) for host, answer in answers for each in passages_of(answer.lines)]
+    others = [
+        with_address(each, host) for host, answer in answers for each in parse_failover_records(answer.lines)
+    ]
     missing = [
         f"the history of host {host_display_name(host)} is unavailable: {answer.problem}"
         for host, answer in answers
@@ -93,7 +95,7 @@ async def ask_others(
     return [(host, answers[host.host_id]) for host in hosts]
 
 
-def with_address(passage: Passage, host: "HostRecord") -> Passage:
+def with_address(passage: FailoverRecord, host: "HostRecord") -> FailoverRecord:
     """Add the host's address to a record from when it was the only host, which names nodes by port only."""
     if passage.after_at:
         return passage
@@ -102,12 +104,12 @@ def with_address(passage: Passage, host: "HostRecord") -> Passage:
     return attrs.evolve(passage, before_at=before_at, after_at=place(passage.after))
 
 
-def with_past(nodes: Sequence[NodeReport], passages: Iterable[Passage]) -> tuple[NodeReport, ...]:
+def with_past(nodes: Sequence[NodeReport], passages: Iterable[FailoverRecord]) -> tuple[NodeReport, ...]:
     """Annotate the nodes with their failover history. `passages` must be ordered oldest first."""
     names = {node.node_id: node.name for node in nodes}
-    last_lead: dict[str, Passage] = {}
-    last_death: dict[str, Passage] = {}
-    losses: dict[str, list[Passage]] = {}
+    last_lead: dict[str, FailoverRecord] = {}
+    last_death: dict[str, FailoverRecord] = {}
+    losses: dict[str, list[FailoverRecord]] = {}
     since_unix_ms = clock.unix_ms() - LOSS_SHOWN_MS
     for each in passages:
         before, after = _names_in(each, names)
@@ -125,14 +127,17 @@ def with_past(nodes: Sequence[NodeReport], passages: Iterable[Passage]) -> tuple
     )
 
 
-def _names_in(passage: Passage, names: dict[str, str]) -> tuple[str | None, str]:
+def _names_in(passage: FailoverRecord, names: dict[str, str]) -> tuple[str | None, str]:
     """Return the names of the old and the new primary as `status` shows them."""
     before = names.get(passage.before_id) or passage.before_at or passage.before
     return before, names.get(passage.after_id) or passage.after_at or passage.after
 
 
 def _with_past(
-    node: NodeReport, lead: Passage | None, death: Passage | None, losses: Sequence[Passage]
+    node: NodeReport,
+    lead: FailoverRecord | None,
+    death: FailoverRecord | None,
+    losses: Sequence[FailoverRecord],
 ) -> NodeReport:
     # The record may refer to an earlier node on the same port.
     if node.role == "primary" and lead is not None and _plain_port_of(lead) == node.plain_port:
@@ -145,13 +150,13 @@ def _with_past(
     return node
 
 
-def _plain_port_of(passage: Passage) -> int:
+def _plain_port_of(passage: FailoverRecord) -> int:
     """Return the plain port of the record's shard, or 0 for a shard with slots."""
     kind, _, port = passage.slots.partition(" ")
     return int(port) if kind == "port" and port.isdecimal() else 0
 
 
-def why(passage: Passage) -> str:
+def why(passage: FailoverRecord) -> str:
     """Describe why a node became primary, such as `7000 exited`."""
     is_start = passage.before is None or passage.reason == "started"
     return passage.reason if is_start else f"{passage.before} {passage.reason}"

@@ -7,8 +7,8 @@ import trio
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 from pycluster.cluster.messages.questions import HistoryReply
 from pycluster.files.first_state import STATE_NAME
-from pycluster.files.history import HISTORY_NAME, last_lines, passages_of
-from pycluster.files.restarts import RESTARTS_NAME, hangs_of, restarts_of
+from pycluster.files.history import HISTORY_NAME, last_lines, parse_failover_records
+from pycluster.files.restarts import RESTARTS_NAME, parse_hangs, parse_restarts
 from pycluster.runtime import clock
 from pycluster.supervisor.backups.schedule import Failure, Schedule
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -86,8 +86,8 @@ class News:
         source = "" if host is None else host.host_id
         told, self._told[source] = self._told.get(source, frozenset()), frozenset(lines)
         new = [line for line in lines if line not in told]
-        hangs, restarts = hangs_of(new), restarts_of(new)
-        passages = passages_of(line for line in new if '"process"' not in line)
+        hangs, restarts = parse_hangs(new), parse_restarts(new)
+        passages = parse_failover_records(line for line in new if '"process"' not in line)
         if host is None:
             return [*map(of_hang, hangs), *map(of_restart, restarts), *map(of_passage, passages)]
         return [

@@ -6,7 +6,7 @@ from collections import Counter
 import attrs
 
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord, Role
-from pycluster.files.history import HISTORY_NAME, Passage, passages_of, read_history
+from pycluster.files.history import HISTORY_NAME, FailoverRecord, parse_failover_records, read_history
 from pycluster.runtime.release import VERSION
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.figures.gathering import Gathered
@@ -45,7 +45,7 @@ class Failovers:
 
     def add_to(self, page: Page) -> None:
         """Add the current failover counters to `page`."""
-        self._count(passages_of(self._tail.new_lines()))
+        self._count(parse_failover_records(self._tail.new_lines()))
         name, meaning = "pycluster_failovers_total", "Primary changes performed by this host, by reason"
         for reason, count in sorted(self._counts.items()):
             page.add(name, "counter", meaning, count, labels_of(reason=reason))
@@ -57,7 +57,7 @@ class Failovers:
         )
         page.add(name, "gauge", meaning, self._last_unix_ms / 1_000)
 
-    def _count(self, passages: list[Passage]) -> None:
+    def _count(self, passages: list[FailoverRecord]) -> None:
         for each in passages:
             if each.before is None or each.reason == "started":
                 continue

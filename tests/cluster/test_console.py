@@ -16,7 +16,7 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.files.history import last_lines
-from pycluster.files.restarts import RESTARTS_NAME, SPARED, hangs_of
+from pycluster.files.restarts import RESTARTS_NAME, SPARED, parse_hangs
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.plan.ports import free_port_range
@@ -209,7 +209,7 @@ def test_hung_nodes_are_in_the_event_list(line: CommandLine) -> None:
         spared = {(plan.name, SPARED) for plan in (primary, replica)}
         wait_until(
             lambda: (
-                spared <= {(each.process, each.outcome) for each in hangs_of(last_lines(restarts, 65_536))}
+                spared <= {(each.process, each.outcome) for each in parse_hangs(last_lines(restarts, 65_536))}
             ),
             "both nodes are spared",
         )

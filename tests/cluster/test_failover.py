@@ -14,7 +14,7 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.client import Cluster, key_slot
-from pycluster.files.history import HISTORY_NAME, Passage, read_history
+from pycluster.files.history import HISTORY_NAME, FailoverRecord, read_history
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.links.bus_watch import ask_bus
@@ -40,11 +40,11 @@ def is_whole(command_line: CommandLine) -> bool:
     return all(each.state == "serving" and each.link in (None, "up") for each in nodes)
 
 
-def last_change(command_line: CommandLine, before: str) -> Passage:
+def last_change(command_line: CommandLine, before: str) -> FailoverRecord:
     """How a primary was replaced; it is written down when its successor has been written to."""
     path = command_line.directory.path / HISTORY_NAME
 
-    def passages() -> list[Passage]:
+    def passages() -> list[FailoverRecord]:
         return [each for each in read_history(path) if each.before == before]
 
     wait_until(lambda: bool(passages()), "the line about the change")

@@ -10,7 +10,7 @@ from pycluster.cluster.view import Role
 from pycluster.cluster.votes.memory import PersistentState, initial_cluster_map
 from pycluster.files.first_state import (
     STATE_NAME,
-    NothingKnownError,
+    NoSavedViewError,
     OtherHostsError,
     add_members,
     create_state,
@@ -57,13 +57,13 @@ def test_a_lost_state_is_made_from_the_newest_view_that_a_node_has(tmp_path):
 
 def test_views_of_other_clusters_and_damaged_ones_are_no_help(tmp_path):
     save_view(tmp_path, planned_view())
-    with pytest.raises(NothingKnownError):
+    with pytest.raises(NoSavedViewError):
         rebuild_state(tmp_path, "d" * 40, {node_id(0): tmp_path})
     content = (tmp_path / VIEW_NAME).read_bytes()
     for length in range(0, len(content), 7):
         (tmp_path / VIEW_NAME).write_bytes(content[:length])
         assert load_view(tmp_path) is None
-    with pytest.raises(NothingKnownError):
+    with pytest.raises(NoSavedViewError):
         rebuild_state(tmp_path, CLUSTER_ID, {node_id(0): tmp_path, node_id(1): tmp_path / "nowhere"})
 
 

@@ -10,12 +10,12 @@ from unit.cluster.plans import run_id
 from pycluster.bus.runner.runner import primary_change_reason
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.files.history import (
-    EARLIER_NAME,
     HISTORY_NAME,
+    LEGACY_HISTORY_NAME,
     HistoryFile,
+    failover_record,
     newest_lines,
-    passage,
-    passages_of,
+    parse_failover_records,
     read_history,
 )
 from pycluster.supervisor.commands.history import line_of
@@ -45,7 +45,7 @@ def promoted():
 def test_a_promotion_is_told_with_its_reason_and_steps():
     change, cluster_map = promoted()
     assert (change.before.run_id, change.run.run_id, change.is_planned) == (run_id(0), run_id(3), False)
-    line = passage(change, cluster_map, **SEEN)
+    line = failover_record(change, cluster_map, **SEEN)
     assert (line.before, line.after, line.slots, line.offsets) == (
         "node-0",
         "node-3",
@@ -66,7 +66,7 @@ def test_nodes_of_several_hosts_are_told_apart():
         cluster_map.members[3], name="node-0", host="10.0.0.2", port=7000, host_id=other.host_id
     )
     members = tuple(moved if each.node_id == moved.node_id else each for each in cluster_map.members)
-    line = passage(
+    line = failover_record(
         change, attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other), members=members), **SEEN
     )
     assert (line.before, line.after) == ("node-0", "node-0")
@@ -97,13 +97,13 @@ def test_an_owner_whose_host_is_silent_is_not_said_to_have_exited():
 
 
 def test_one_host_writes_what_the_first_version_reads(tmp_path):
-    HistoryFile(tmp_path / HISTORY_NAME).append(passage(*promoted(), **SEEN))
+    HistoryFile(tmp_path / HISTORY_NAME).append(failover_record(*promoted(), **SEEN))
     fields = json.loads((tmp_path / HISTORY_NAME).read_text())
     assert not fields.keys() & {"before_id", "after_id", "before_at", "after_at"}
 
 
 def test_what_was_written_comes_back_without_what_a_crash_cut(tmp_path):
-    line = passage(*promoted(), **SEEN)
+    line = failover_record(*promoted(), **SEEN)
     file = HistoryFile(tmp_path / HISTORY_NAME)
     file.append(line)
     file.append(line)
@@ -113,11 +113,11 @@ def test_what_was_written_comes_back_without_what_a_crash_cut(tmp_path):
 
 
 def test_what_the_version_before_has_written_is_read_too(tmp_path):
-    line = passage(*promoted(), **SEEN)
+    line = failover_record(*promoted(), **SEEN)
     earlier, later = attrs.evolve(line, unix_ms=1), attrs.evolve(line, unix_ms=2)
-    HistoryFile(tmp_path / EARLIER_NAME).append(earlier)
+    HistoryFile(tmp_path / LEGACY_HISTORY_NAME).append(earlier)
     path = tmp_path / HISTORY_NAME
-    assert read_history(path) == passages_of(newest_lines(path, 10_000)) == [earlier]
+    assert read_history(path) == parse_failover_records(newest_lines(path, 10_000)) == [earlier]
     HistoryFile(path).append(later)
-    assert read_history(path) == passages_of(newest_lines(path, 10_000)) == [earlier, later]
-    assert passages_of(newest_lines(path, len(path.read_bytes()))) == [later]
+    assert read_history(path) == parse_failover_records(newest_lines(path, 10_000)) == [earlier, later]
+    assert parse_failover_records(newest_lines(path, len(path.read_bytes()))) == [later]

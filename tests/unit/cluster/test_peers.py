@@ -22,7 +22,7 @@ from pycluster.cluster.messages.versions import Versions, VersionsQuestion
 from pycluster.cluster.votes.memory import initial_state
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.state_file import StateFile, load
-from pycluster.files.state_format import memory_of
+from pycluster.files.state_format import to_persistent_state
 from pycluster.runtime.release import VERSION
 from pycluster.supervisor.links.bus_watch import ask
 from pycluster.supervisor.plan.ports import free_port_range
@@ -71,7 +71,7 @@ async def running(spec: BusSpec) -> AsyncIterator[None]:
 
 def cluster_map_in(spec: BusSpec) -> ClusterMap:
     """What a host has on disk."""
-    return memory_of(load(spec.directory / STATE_NAME)[1], lambda: "").committed_map
+    return to_persistent_state(load(spec.directory / STATE_NAME)[1], lambda: "").committed_map
 
 
 async def until(is_so: Callable[[], bool]) -> None:

@@ -92,7 +92,7 @@ def test_a_page_stays_as_it_was_when_another_bus_opens_it(tmp_path: Path) -> Non
     page = LeasePage(tmp_path / PAGE_NAME)
     page.write(LEASE_MS)
     for text in ("first", "second"):
-        page.explain(text)
+        page.set_error_message(text)
     LeasePage(tmp_path / PAGE_NAME).close()
     assert read_page(tmp_path) == (LEASE_MS, "second")
 

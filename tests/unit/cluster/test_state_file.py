@@ -11,7 +11,7 @@ from unit.cluster.plans import HOST_ID, planned_cluster_map, planned_view
 from pycluster.cluster.votes.memory import PersistentState, initial_state
 from pycluster.files import state_format
 from pycluster.files.state_file import StateFile, load
-from pycluster.files.state_format import HEADER_BYTES, StateFileError, ViewState, parse
+from pycluster.files.state_format import HEADER_BYTES, LegacyState, StateFileError, parse
 
 FIRST = initial_state(planned_cluster_map(), HOST_ID)
 
@@ -86,8 +86,12 @@ def test_every_truncation_is_noticed(path):
 @settings(deadline=None, max_examples=200)
 @given(position=st.integers(0, 40_000), flip=st.integers(1, 255))
 def test_a_changed_byte_of_the_only_state_is_noticed(position, flip):
-    body = state_format.body_of(memory(1))
-    good = state_format.header(65_536) + state_format.area(0, body).ljust(65_536, b"\0") + bytes(65_536)
+    body = state_format.encode_body(memory(1))
+    good = (
+        state_format.encode_header(65_536)
+        + state_format.encode_area(0, body).ljust(65_536, b"\0")
+        + bytes(65_536)
+    )
     used = [*range(32), *range(HEADER_BYTES, HEADER_BYTES + 28 + len(body))]
     damaged = bytearray(good)
     damaged[used[position % len(used)]] ^= flip
@@ -112,7 +116,7 @@ def test_a_file_of_a_later_version_is_refused_by_its_number(path):
 
 def test_a_state_of_version_1_is_read(version_1_state):
     state = parse(version_1_state)
-    assert isinstance(state, ViewState)
+    assert isinstance(state, LegacyState)
     assert state.incarnation == 3
     assert [node.node_id for node in state.view.nodes] == [node.node_id for node in planned_view().nodes]
 

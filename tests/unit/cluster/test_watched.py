@@ -10,7 +10,7 @@ import pytest
 from support.waiting import wait_until
 
 from pycluster.bus.runner.watched import WatchedProcess
-from pycluster.files.life_page import LifePage
+from pycluster.files.life_page import HeartbeatPage
 from pycluster.runtime.processes import ProcessIdentity
 
 NAMES = b"get\nset\ndebug\n"
@@ -25,7 +25,7 @@ class Node:
         os.write(self.page, bytes(64) + NAMES)
         identity = ProcessIdentity.of(self.process.pid)
         assert identity is not None
-        self.watched = WatchedProcess(identity, LifePage(os.getpid(), self.page))
+        self.watched = WatchedProcess(identity, HeartbeatPage(os.getpid(), self.page))
 
     def sign(self, turns, command, stream_end=0, counted_end=0):
         """Leave these signs."""
@@ -90,7 +90,7 @@ def test_the_command_and_the_stream_can_be_read_when_the_process_has_ended(sleep
     sleeping.process.kill()
     sleeping.process.wait()
     signs = sleeping.watched.read_heartbeat()
-    assert (signs.command, signs.stream_end, signs.counted_end) == ("debug", 99, 90)
+    assert (signs.command, signs.replication_offset, signs.up_to_date_offset) == ("debug", 99, 90)
 
 
 def test_a_page_that_was_given_back_is_read_no_more(sleeping):

@@ -67,7 +67,7 @@ def test_a_host_that_waits_for_others_is_up_and_says_for_which(
     directory = ClusterDirectory(tmp_path)
     assert others_needed(directory) == "", "it is alone"
     page = LeasePage(tmp_path / PAGE_NAME)
-    page.explain("host 12345678 decides")
+    page.set_error_message("host 12345678 decides")
     page.write(None)
     assert others_needed(directory) == "", "it decides itself"
     page.write(1)

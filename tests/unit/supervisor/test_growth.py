@@ -18,7 +18,7 @@ from pycluster.bus import process as bus
 from pycluster.bus.spec import BusSpec
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.state_file import load
-from pycluster.files.state_format import memory_of
+from pycluster.files.state_format import to_persistent_state
 from pycluster.runtime import clock
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -90,7 +90,9 @@ class Host:
     @property
     def members(self) -> set[str]:
         """Who is in the charter, by the bus's file."""
-        known = memory_of(load(self.directory.path / STATE_NAME)[1], clock.new_node_id).committed_map
+        known = to_persistent_state(
+            load(self.directory.path / STATE_NAME)[1], clock.new_node_id
+        ).committed_map
         return {member.name for member in known.members}
 
     @property

@@ -3,7 +3,7 @@
 import attrs
 from unit.supervisor.test_table import PRIMARY, REPLICA
 
-from pycluster.files.history import Passage
+from pycluster.files.history import FailoverRecord
 from pycluster.runtime import clock
 from pycluster.supervisor.advice import notes_on_writes
 from pycluster.supervisor.commands.status import status_text
@@ -13,7 +13,7 @@ from pycluster.supervisor.plan.host_options import HostOptions
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.report.report import SERVING, ClusterReport, ProcessReport, WaitReport
 
-STARTED = Passage(
+STARTED = FailoverRecord(
     unix_ms=1_000,
     slots="0-16383",
     reason="started",
@@ -25,7 +25,7 @@ STARTED = Passage(
 )
 
 
-def _text(*passages: Passage, waits: tuple[WaitReport, ...] = ()) -> str:
+def _text(*passages: FailoverRecord, waits: tuple[WaitReport, ...] = ()) -> str:
     report = ClusterReport(
         cluster_id="a" * 40,
         directory="/data",
