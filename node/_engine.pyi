@@ -14,7 +14,7 @@ class EngineError(Exception):
     request id.
     """
 
-class DirectoryTakenError(EngineError):
+class DirectoryLockedError(EngineError):
     """The data directory is locked by another node."""
 
 @final
@@ -41,7 +41,7 @@ class Reply:
 class TlsLink:
     """The TLS state of an outgoing connection to another server. It does no socket I/O.
 
-    The object is unusable after it has been passed to :meth:`Engine.secure`.
+    The object is unusable after it has been passed to :meth:`Engine.attach_tls`.
     """
 
     def encrypt(self, data: bytes) -> bytes:
@@ -224,8 +224,8 @@ class Engine:
         Certificates must be configured. They are also used to verify the server's certificate.
         """
 
-    def secure(self, fd: int, tls: TlsLink) -> None:
-        """Attach a TLS session to a connection that is then passed to :meth:`follow` or :meth:`export_slots`.
+    def attach_tls(self, fd: int, tls: TlsLink) -> None:
+        """Attach a TLS session to a connection that is then passed to :meth:`attach_primary_link` or :meth:`export_slots`.
 
         Raises `EngineError` if the session has already been attached.
         """
@@ -243,13 +243,13 @@ class Engine:
     def open_plain_port(self) -> None:
         """Start accepting clients on the plain port. Raises `OSError`."""
 
-    def take_leave(self) -> None:
+    def drain_plain_port(self) -> None:
         """Drain the plain port: stop accepting, and close each of its connections after the next reply.
 
         Commands blocked on keys or replicas return as if they had timed out.
         """
 
-    def part_with_idle(self) -> None:
+    def close_idle_plain_clients(self) -> None:
         """Close each remaining plain-port connection once all requests received so far are answered."""
 
     def close_plain_port(self) -> None:
@@ -273,7 +273,7 @@ class Engine:
         timer.
         """
 
-    def life_page(self) -> int:
+    def heartbeat_page(self) -> int:
         """Return the descriptor of the heartbeat page, from which other processes read this node's progress.
 
         The engine keeps ownership of the descriptor. Raises `EngineError`.
@@ -283,7 +283,7 @@ class Engine:
         names of all commands follow from byte 64, one per line.
         """
 
-    def follow_lease(self, fd: int | None) -> None:
+    def set_lease_file(self, fd: int | None) -> None:
         """Accept writes only until the lease expiry that the bus writes to this file. None removes the limit.
 
         The caller closes ``fd``. Raises `EngineError` or `OSError`, in which case nothing changes.
@@ -305,13 +305,13 @@ class Engine:
         `EngineError` and none of its data becomes visible.
         """
 
-    def claim_directory(self) -> None:
+    def lock_directory(self) -> None:
         """Lock the working directory for this node, if persistence is enabled.
 
         The lock is released when the engine closes or the process exits for any reason. A node that enables
         persistence later takes the lock at that time.
 
-        Raises `DirectoryTakenError` if another node holds the lock.
+        Raises `DirectoryLockedError` if another node holds the lock.
         """
 
     def stored_aof(self) -> StoredAof | None:
@@ -349,14 +349,14 @@ class Engine:
         `TypeError`.
         """
 
-    def announce(self, channel: bytes, message: bytes) -> None:
+    def publish(self, channel: bytes, message: bytes) -> None:
         """Publish a pub/sub message. Outside cluster mode, replicas publish it too. Raises `EngineError`."""
 
     @property
-    def has_pubsub(self) -> bool:
-        """Whether subscriptions or pub/sub links have changed since the last :meth:`take_ended_links`."""
+    def has_pubsub_changes(self) -> bool:
+        """Whether subscriptions or pub/sub links have changed since the last :meth:`take_closed_links`."""
 
-    def take_ended_links(self) -> list[tuple[str, bool, str]]:
+    def take_closed_links(self) -> list[tuple[str, bool, str]]:
         """Return the pub/sub links to other nodes that have closed since the last call.
 
         Each tuple holds the link name or its sender (empty if never announced), whether the link was
@@ -380,31 +380,31 @@ class Engine:
 
         The tuple holds: whether the batch starts a full list; the added and removed names for each topic
         (``channel``, ``pattern`` or ``shard``); whether it completes the list; and the number to pass to
-        :meth:`subscriptions_heard`, which is 0 while the list is incomplete.
+        :meth:`confirm_subscriptions`, which is 0 while the list is incomplete.
         """
 
-    def subscriptions_heard(self, number: int) -> None:
+    def confirm_subscriptions(self, number: int) -> None:
         """Confirm subscriptions to clients, now that all other nodes have the updates up to `number`.
 
         A pending confirmation is sent after one second regardless. Raises `EngineError`.
         """
 
-    def change_interest(
+    def update_peer_subscriptions(
         self, node_id: str, link: str, topic: str, added: Sequence[bytes], removed: Sequence[bytes]
     ) -> None:
         """Record the subscriptions that another node has added and removed.
 
         ``link`` names the link to that node. Several nodes may share a link, on which each message is then
-        sent only once. Until the link's first :meth:`send_on`, messages are buffered up to a limit. Raises
+        sent only once. Until the link's first :meth:`attach_outgoing_link`, messages are buffered up to a limit. Raises
         `ValueError` for an unknown topic.
         """
 
-    def renew_interest(self, node_id: str) -> None:
+    def begin_peer_resync(self, node_id: str) -> None:
         """Start a full resync of a node's subscriptions. The old ones stay in effect until
-        :meth:`complete_interest`.
+        :meth:`finish_peer_resync`.
         """
 
-    def complete_interest(self, node_id: str) -> None:
+    def finish_peer_resync(self, node_id: str) -> None:
         """Finish the full resync of a node's subscriptions."""
 
     def forget_peer(self, node_id: str) -> bool:
@@ -412,13 +412,13 @@ class Engine:
         it.
         """
 
-    def send_on(self, fd: int, link: str) -> None:
+    def attach_outgoing_link(self, fd: int, link: str) -> None:
         """Use this connected stream as the outgoing pub/sub link named `link`.
 
         The caller closes ``fd``. Raises `OSError` or `EngineError`.
         """
 
-    def receive_on(self, fd: int) -> None:
+    def attach_incoming_link(self, fd: int) -> None:
         """Deliver the messages that another node publishes on this connected stream.
 
         The caller closes ``fd``. Raises `OSError` or `EngineError`.
@@ -427,7 +427,7 @@ class Engine:
     def set_primary(self, host: str, port: int) -> None:
         """Become a replica of this primary. Raises `EngineError`.
 
-        The link is down until :meth:`follow` is called. Writes get READONLY errors, ROLE and INFO report the
+        The link is down until :meth:`attach_primary_link` is called. Writes get READONLY errors, ROLE and INFO report the
         new role, and expired keys are hidden but not deleted. Existing data is kept until a full sync
         completes.
         """
@@ -439,7 +439,7 @@ class Engine:
         offset.
         """
 
-    def follow(
+    def attach_primary_link(
         self,
         fd: int,
         *,
@@ -496,7 +496,7 @@ class Engine:
         ``up``), and the full sync's ``transferred_bytes`` and ``transfer_bytes`` (None if unknown).
 
         ``counting`` lists the run ids of the in-sync replicas: those that have at least what this node had
-        :data:`COUNTS_WITHIN_MS` ago. It may include a replica that has just disconnected.
+        :data:`IN_SYNC_LAG_MAX_MS` ago. It may include a replica that has just disconnected.
         """
 
     @property
@@ -610,7 +610,7 @@ class Engine:
         servers implement.
         """
 
-    def admit(self, secret: str) -> None:
+    def set_secret(self, secret: str) -> None:
         """Set the secret that authenticates :data:`~pycluster.runtime.member_login.INTERNAL_USER`.
 
         The cluster's own processes log in as this user, which bypasses all ACLs. An optional second line
@@ -634,7 +634,7 @@ class Engine:
         call, every replica can confirm writes. Raises `EngineError`.
         """
 
-    def is_confirmed_by(self, runs: Sequence[str]) -> bool:
+    def is_confirmed_by(self, run_ids: Sequence[str]) -> bool:
         """Return whether ``ack-replicas`` of these incarnations have every write that was ever confirmed."""
 
     def pause_writes(self, reason: PauseReason, *, ends_in_ms: int | None = None) -> int:
@@ -657,7 +657,7 @@ class Engine:
     def set_config_file(self, path: str) -> None:
         """Set the configuration file path that INFO reports."""
 
-    def set_link_problem(self, problem: str) -> None:
+    def set_link_error(self, problem: str) -> None:
         """Set the replication link error that INFO reports along with its start time. An empty string clears
         it.
         """
@@ -674,7 +674,7 @@ class Engine:
         """Start writing the AOF's missing base file. Any save in progress is aborted."""
 
     @property
-    def is_aof_beginning(self) -> bool:
+    def is_aof_base_missing(self) -> bool:
         """Whether the AOF still lacks its first base file, so that a restart would find older data or
         none.
         """
@@ -745,7 +745,7 @@ class RdbSplitter:
         Raises `ValueError` if a library has no valid header line.
         """
 
-    def take_rest(self) -> bytes:
+    def take_trailing_bytes(self) -> bytes:
         """Return the bytes that were fed after the end of the snapshot."""
 
 def check_aof(path: PathLike[str] | str, fix: bool) -> list[AofFileReport]:
@@ -798,13 +798,13 @@ def command_names() -> list[str]:
 
 REDIS_VERSION: str
 """The Redis version that INFO reports."""
-COUNTS_WITHIN_MS: int
+IN_SYNC_LAG_MAX_MS: int
 """A replica is in sync if it has everything that its primary had this many milliseconds ago."""
 
 def key_slot(key: bytes) -> int:
     """Return a key's hash slot (0 to 16383), using its hash tag if it has one."""
 
-def start_keeper() -> int:
+def start_memory_holder() -> int:
     """Start a memory holder process, which keeps this process's memory alive briefly after it dies.
 
     When this process is killed, its sockets then close immediately, without waiting for the memory to be
@@ -812,7 +812,7 @@ def start_keeper() -> int:
     and exits on its own. Raises `OSError` if the system does not support this.
     """
 
-def ask_for_short_slices() -> None:
+def request_short_time_slices() -> None:
     """Request short scheduler time slices, so that this thread runs sooner when woken. Its CPU share is
     unchanged.
 

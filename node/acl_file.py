@@ -36,17 +36,17 @@ def load_acl_file(engine: AclEngine) -> None:
 
     Raises `EngineError` listing every error in the file.
     """
-    if path := path_of(engine):
+    if path := acl_file_path(engine):
         load(engine, path, read(path))
 
 
-def log_passed_over(engine: AclEngine) -> None:
+def log_ignored_rules(engine: AclEngine) -> None:
     """Log a warning if the last loaded users had rules that were ignored."""
     if rules := engine.passed_over_rules:
         log.warning("ignoring ACL rules for commands that only other servers implement: %s", ", ".join(rules))
 
 
-def path_of(engine: AclEngine) -> str:
+def acl_file_path(engine: AclEngine) -> str:
     """Return the ACL file's path, or an empty string if none is configured."""
     return engine.config_get("aclfile")["aclfile"]
 

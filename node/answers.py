@@ -14,26 +14,26 @@ class CommandError(Exception):
 
 
 @attrs.frozen
-class Simple:
+class SimpleString:
     """A simple string, such as ``OK``."""
 
     text: str
 
 
 @attrs.frozen
-class Verbatim:
+class VerbatimString:
     """Human-readable text: a verbatim string in RESP3, or a bulk string in RESP2."""
 
     text: str
 
 
 @attrs.frozen
-class Silence:
+class NoReply:
     """Send no reply, because the process is about to exit and close its connections."""
 
 
-OK: Final = Simple("OK")
-SILENCE: Final = Silence()
+OK: Final = SimpleString("OK")
+NO_REPLY: Final = NoReply()
 
-Plain: TypeAlias = str | bytes | int | Sequence["Plain"] | Mapping[str, "Plain"] | None
-Answer: TypeAlias = Simple | Verbatim | Silence | Plain
+PlainValue: TypeAlias = str | bytes | int | Sequence["Plain"] | Mapping[str, "Plain"] | None
+CommandReply: TypeAlias = SimpleString | VerbatimString | NoReply | PlainValue

@@ -17,7 +17,7 @@ class SettingsEngine(Protocol):
         """See ``Engine.users_text``."""
 
 
-def present_settings(engine: SettingsEngine) -> dict[str, str]:
+def current_settings(engine: SettingsEngine) -> dict[str, str]:
     """Return a node's current settings, including its users unless they are in an ACL file."""
     settings = engine.config_get("*")
     users = "" if settings["aclfile"] else lines_of_file(engine.users_text())
@@ -28,32 +28,34 @@ class Baseline:
     """The settings that the cluster assigned to a node, as a baseline for detecting runtime changes.
 
     Args:
-        given: All settings of an engine configured with only the cluster's settings.
-        wanted: All settings of an engine that also has the overrides saved by CONFIG REWRITE.
+        assigned: All settings of an engine configured with only the cluster's settings.
+        configured: All settings of an engine that also has the overrides saved by CONFIG REWRITE.
     """
 
-    def __init__(self, given: Mapping[str, str], wanted: Mapping[str, str]) -> None:
-        self._given, self._wanted = given, wanted
+    def __init__(self, assigned: Mapping[str, str], configured: Mapping[str, str]) -> None:
+        self._assigned, self._configured = assigned, configured
         self._adjusted: dict[str, tuple[str, str]] = {}
 
-    def started(self, actual: Mapping[str, str]) -> None:
+    def record_startup_adjustments(self, actual: Mapping[str, str]) -> None:
         """Record the settings that the node adjusted itself at startup, such as ``maxclients`` under a low
         open-file limit.
         """
         self._adjusted = {
-            name: (value, self._wanted[name]) for name, value in actual.items() if value != self._wanted[name]
+            name: (value, self._configured[name])
+            for name, value in actual.items()
+            if value != self._configured[name]
         }
 
-    def differences(self, present: Mapping[str, str]) -> dict[str, str]:
+    def differences(self, current: Mapping[str, str]) -> dict[str, str]:
         """Return the changed settings under their canonical names."""
         changed = {}
-        for name, facts in facts_by_name().items():
-            if name != facts["name"] or name not in present:
+        for name, info in facts_by_name().items():
+            if name != info["name"] or name not in current:
                 continue
-            value = present[name]
-            actual, wanted = self._adjusted.get(name, (None, value))
+            value = current[name]
+            actual, configured = self._adjusted.get(name, (None, value))
             if value == actual:
-                value = wanted
-            if value != self._given[name]:
+                value = configured
+            if value != self._assigned[name]:
                 changed[name] = value
         return changed

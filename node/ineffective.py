@@ -8,17 +8,17 @@ from pycluster.node.setting_facts import facts_by_name
 log = logging.getLogger(__name__)
 
 
-class Ineffective:
+class NoOpSettingsWarner:
     """Warns about no-op settings, once each time that a value changes."""
 
     def __init__(self) -> None:
         settings = facts_by_name().values()
-        self._seen = {facts["name"]: facts["default"] for facts in settings if not facts["has_effect"]}
+        self._seen = {info["name"]: info["default"] for info in settings if not info["has_effect"]}
 
-    def name(self, present: Mapping[str, str]) -> None:
+    def check(self, current: Mapping[str, str]) -> None:
         """Log a warning for each no-op setting that has changed since the last check."""
-        changed = [name for name, seen in self._seen.items() if present.get(name, seen) != seen]
-        for name in changed:
-            self._seen[name] = present[name]
+        changed = [check for check, seen in self._seen.items() if current.get(check, seen) != seen]
+        for check in changed:
+            self._seen[check] = current[check]
         if changed:
             log.warning("these settings are accepted but have no effect: %s", ", ".join(changed))

@@ -24,19 +24,19 @@ def read_kept(directory: Path) -> dict[str, str]:
         OSError: the file exists but cannot be read.
     """
     directives = list(parse(decode(_read(directory / KEPT_NAME))))
-    kept = settings_of(directives)
+    overrides = settings_of(directives)
     check(directives)
-    return kept
+    return overrides
 
 
-def keep(directory: Path, kept: Mapping[str, str]) -> None:
+def save(directory: Path, overrides: Mapping[str, str]) -> None:
     """Replace the saved overrides, preserving comments in the file. Raises `ConfigFileError` or `OSError`."""
     path = directory / KEPT_NAME
     old = _read(path)
-    removed = {each.name for each in parse(decode(old))} - set(kept)
-    if old or kept:
+    removed = {each.name for each in parse(decode(old))} - set(overrides)
+    if old or overrides:
         # The settings may include a password.
-        replace_file(path, rewrite(old, kept, removed=removed), mode=0o600)
+        replace_file(path, rewrite(old, overrides, removed=removed), mode=0o600)
 
 
 def drop_kept(directory: Path, names: Iterable[str]) -> list[str]:
@@ -46,7 +46,7 @@ def drop_kept(directory: Path, names: Iterable[str]) -> list[str]:
     """
     path = directory / KEPT_NAME
     old = _read(path)
-    dropped = {other for name in names for other in _same_setting(name.lower())}
+    dropped = {other for name in names for other in _name_and_aliases(name.lower())}
     found = sorted({each.name for each in parse(decode(old))} & dropped)
     if found:
         replace_file(path, rewrite(old, {}, removed=dropped), mode=0o600)
@@ -95,27 +95,27 @@ def check(directives: Collection[Directive]) -> None:
                 raise each.error(str(exc)) from exc
 
 
-class KeptSettings(NamedTuple):
+class SettingOverrides(NamedTuple):
     """One node's override file, which holds the settings that differ from its baseline."""
 
     directory: Path
     baseline: Baseline
 
-    def started(self, actual: Mapping[str, str]) -> None:
-        """See :meth:`Baseline.started`."""
-        self.baseline.started(actual)
+    def record_startup_adjustments(self, actual: Mapping[str, str]) -> None:
+        """See :meth:`Baseline.record_startup_adjustments`."""
+        self.baseline.record_startup_adjustments(actual)
 
-    def keep(self, present: Mapping[str, str]) -> Collection[str]:
+    def save(self, current: Mapping[str, str]) -> Collection[str]:
         """Save the changed settings and return their names. Raises `ConfigFileError` or `OSError`."""
         # Never save `replicaof`: the cluster controls replication.
-        kept = self.baseline.differences({**present, "replicaof": ""})
-        keep(self.directory, kept)
-        return kept
+        overrides = self.baseline.differences({**current, "replicaof": ""})
+        save(self.directory, overrides)
+        return overrides
 
 
-def _same_setting(name: str) -> set[str]:
-    facts = facts_by_name().get(name)
-    return {facts["name"], *facts["aliases"]} if facts else {name}
+def _name_and_aliases(name: str) -> set[str]:
+    info = facts_by_name().get(name)
+    return {info["name"], *info["aliases"]} if info else {name}
 
 
 def _read(path: Path) -> bytes:

@@ -13,17 +13,17 @@ from pycluster.node._engine import (
     ControlRequest,
     Engine,
     EngineError,
-    ask_for_short_slices,
+    request_short_time_slices,
 )
 from pycluster.node.commands.admin import AdminCommands
-from pycluster.node.commands.control import Control
-from pycluster.node.commands.handling import Table
-from pycluster.node.ineffective import Ineffective
+from pycluster.node.commands.control import CommandDispatcher
+from pycluster.node.commands.handling import HandlerTable
+from pycluster.node.ineffective import NoOpSettingsWarner
 from pycluster.node.process import loading
-from pycluster.node.process.ending import Cluster, Ending, EndRequest
-from pycluster.node.process.engine_log import write_engine_lines
+from pycluster.node.process.ending import Cluster, Shutdown, ShutdownRequest
+from pycluster.node.process.engine_log import flush_engine_log
 from pycluster.node.process.host_loop import HostLoop
-from pycluster.node.process.turns import Turns
+from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.replication import PrimaryLink
 from pycluster.runtime import logs
 
@@ -57,52 +57,52 @@ class Server:
         table: Handlers for control commands, in addition to the built-in SHUTDOWN.
         replication: Receives the engine's replication events.
         turns: Is notified after each event-loop iteration.
-        beside: Background tasks that run as long as the server.
-        when_loaded: Background tasks that start once the data files are loaded.
-        fetch_pubsub: Called after an iteration that changed subscriptions or closed pub/sub links.
-        follow_settings: Called after clients have changed settings.
+        background_tasks: Background tasks that run as long as the server.
+        tasks_after_load: Background tasks that start once the data files are loaded.
+        on_pubsub_change: Called after an iteration that changed subscriptions or closed pub/sub links.
+        on_settings_change: Called after clients have changed settings.
         cluster: Coordinates the shutdown with the cluster. None for a standalone node.
-        ends_unsaved: Whether a signal stops the node even if it cannot save its data. In a cluster, the
+        exit_if_save_fails: Whether a signal stops the node even if it cannot save its data. In a cluster, the
             supervisor makes that decision by sending SIGKILL.
-        obeys_insistence: Whether a second SIGINT stops the node immediately.
+        exit_on_second_sigint: Whether a second SIGINT stops the node immediately.
         host_loop: Drives the engine if trio runs as its guest. If None, a trio task drives the engine.
-        waiting: Control requests received before this server started.
+        pending_requests: Control requests received before this server started.
     """
 
     def __init__(
         self,
         engine: Engine,
-        table: Table,
+        table: HandlerTable,
         replication: PrimaryLink,
-        turns: Turns,
+        turns: TurnNotifier,
         *,
-        beside: tuple[Callable[[], Awaitable[None]], ...] = (),
-        when_loaded: tuple[Callable[[], Awaitable[None]], ...] = (),
-        fetch_pubsub: Callable[[], None] = lambda: None,
-        follow_settings: Callable[[], None] = lambda: None,
+        background_tasks: tuple[Callable[[], Awaitable[None]], ...] = (),
+        tasks_after_load: tuple[Callable[[], Awaitable[None]], ...] = (),
+        on_pubsub_change: Callable[[], None] = lambda: None,
+        on_settings_change: Callable[[], None] = lambda: None,
         cluster: Cluster | None = None,
-        ends_unsaved: bool = False,
-        obeys_insistence: bool = False,
+        exit_if_save_fails: bool = False,
+        exit_on_second_sigint: bool = False,
         host_loop: HostLoop | None = None,
-        waiting: Sequence[ControlRequest] = (),
+        pending_requests: Sequence[ControlRequest] = (),
     ) -> None:
         self._host_loop = host_loop
-        self._waiting = waiting
-        self._ends_unsaved = ends_unsaved
-        self._obeys_insistence = obeys_insistence
+        self._pending_requests = pending_requests
+        self._exit_if_save_fails = exit_if_save_fails
+        self._exit_on_second_sigint = exit_on_second_sigint
         self._engine = engine
         self._turns = turns
-        self._ending = Ending(engine, turns, cluster)
+        self._shutdown = Shutdown(engine, turns, cluster)
         self._replication = replication
-        self._table = {**table, **AdminCommands(self._ending).table()}
-        self._beside = beside
-        self._when_loaded = when_loaded
-        self._fetch_pubsub = fetch_pubsub
-        self._follow_others = follow_settings
+        self._table = {**table, **AdminCommands(self._shutdown).table()}
+        self._background_tasks = background_tasks
+        self._tasks_after_load = tasks_after_load
+        self._on_pubsub_change = on_pubsub_change
+        self._on_settings_change = on_settings_change
         self._config_changes = engine.config_changes
-        self._has_said_why = False
-        self._ineffective = Ineffective()
-        self._ineffective.name(engine.config_get("*"))
+        self._has_logged_save_failure = False
+        self._noop_settings = NoOpSettingsWarner()
+        self._noop_settings.check(engine.config_get("*"))
 
     async def serve(self, on_started: Callable[[], None]) -> bool:
         """Serve until a signal or SHUTDOWN, then answer the requests already received and close the engine.
@@ -112,75 +112,75 @@ class Server:
         """
         try:
             async with trio.open_nursery() as tasks:
-                control = Control(self._engine, self._table, tasks)
+                dispatcher = CommandDispatcher(self._engine, self._table, tasks)
                 await tasks.start(self._stop_on_signals)
-                for task in self._beside:
+                for task in self._background_tasks:
                     tasks.start_soon(task)
-                tasks.start_soon(self._turn, control.handle, tasks)
+                tasks.start_soon(self._run_engine, dispatcher.handle, tasks)
                 on_started()
-                for request in self._waiting:
-                    control.handle(request)
-                await self._ending.decided.wait()
+                for request in self._pending_requests:
+                    dispatcher.handle(request)
+                await self._shutdown.may_exit.wait()
                 self._engine.stop_listening()
-                self._drain(control.handle)
+                self._drain(dispatcher.handle)
                 tasks.cancel_scope.cancel()
         except ExceptionGroup as group:
             raise _engine_error(group) or group from None
         finally:
             self._engine.close()
-            write_engine_lines()
+            flush_engine_log()
         log.info("stopped")
-        return self._ending.has_saved
+        return self._shutdown.has_saved
 
-    async def _turn(self, handle: Callable[[ControlRequest], None], tasks: trio.Nursery) -> None:
+    async def _run_engine(self, handle: Callable[[ControlRequest], None], tasks: trio.Nursery) -> None:
         if self._engine.is_loading:
             await self._load(handle)
-        for task in self._when_loaded:
+        for task in self._tasks_after_load:
             tasks.start_soon(task)
-        await self._give_turns(partial(self._turn_once, handle), goes_on=lambda: True)
+        await self._drive_engine(partial(self._turn_once, handle), should_continue=lambda: True)
 
-    async def _give_turns(self, turn: Callable[[], None], *, goes_on: Callable[[], bool]) -> None:
+    async def _drive_engine(self, turn: Callable[[], None], *, should_continue: Callable[[], bool]) -> None:
         if self._host_loop is not None:
-            await self._host_loop.serve(self._engine, turn, goes_on=goes_on)
+            await self._host_loop.serve(self._engine, turn, should_continue=should_continue)
             return
-        while goes_on():
+        while should_continue():
             await trio.lowlevel.wait_readable(self._engine.fileno())
             turn()
 
     def _turn_once(self, handle: Callable[[ControlRequest], None]) -> None:
-        budget_us = AWAITED_TURN_BUDGET_US if self._turns.is_awaited else TURN_BUDGET_US
+        budget_us = AWAITED_TURN_BUDGET_US if self._turns.has_waiters else TURN_BUDGET_US
         for request in self._engine.turn(budget_us=budget_us):
             handle(request)
-        if self._engine.has_pubsub:
-            self._fetch_pubsub()
+        if self._engine.has_pubsub_changes:
+            self._on_pubsub_change()
         if self._engine.has_events:
-            self._replication.fetch_events()
-        write_engine_lines()
+            self._replication.handle_events()
+        flush_engine_log()
         if self._engine.config_changes != self._config_changes:
-            self._follow_settings()
-        self._turns.turned()
+            self._apply_settings()
+        self._turns.notify()
 
-    def _follow_settings(self) -> None:
+    def _apply_settings(self) -> None:
         """Apply changed settings that are implemented in Python rather than in the engine."""
         self._config_changes = self._engine.config_changes
         settings = self._engine.config_get("*")
         logs.set_level(settings["loglevel"])
-        self._ineffective.name(settings)
-        self._follow_others()
+        self._noop_settings.check(settings)
+        self._on_settings_change()
 
     async def _load(self, handle: Callable[[ControlRequest], None]) -> None:
         """Run the engine until the data is loaded."""
-        stopwatch = loading.Stopwatch()
+        load_timer = loading.LoadTimer()
 
         def turn() -> None:
             for request in self._engine.turn(budget_us=TURN_BUDGET_US):
                 handle(request)
-            if self._engine.has_pubsub:
-                self._fetch_pubsub()
-            self._turns.turned()
+            if self._engine.has_pubsub_changes:
+                self._on_pubsub_change()
+            self._turns.notify()
 
-        await self._give_turns(turn, goes_on=lambda: self._engine.is_loading)
-        stopwatch.report_to(self._engine)
+        await self._drive_engine(turn, should_continue=lambda: self._engine.is_loading)
+        load_timer.log_result(self._engine)
 
     def _drain(self, handle: Callable[[ControlRequest], None]) -> None:
         """Serve the requests that have already arrived, without waiting for more."""
@@ -197,29 +197,29 @@ class Server:
             # Signals that were blocked during startup are delivered now.
             signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
             task_status.started()
-            async with trio.open_nursery() as endings:
-                is_interrupted, one_by_one = False, trio.Lock()
+            async with trio.open_nursery() as shutdown_tasks:
+                is_interrupted, shutdown_lock = False, trio.Lock()
                 async for signum in signals:
                     log.info("stopping on %s", signal.Signals(signum).name)
-                    if is_interrupted and signum == signal.SIGINT and self._obeys_insistence:
+                    if is_interrupted and signum == signal.SIGINT and self._exit_on_second_sigint:
                         log.warning("received a second SIGINT: exiting immediately")
-                        self._ending.hurry()
+                        self._shutdown.exit_now()
                     is_interrupted = signum == signal.SIGINT
-                    endings.start_soon(self._end_on, signum, one_by_one)
+                    shutdown_tasks.start_soon(self._shut_down_on, signum, shutdown_lock)
 
-    async def _end_on(self, signum: int, one_by_one: trio.Lock) -> None:
+    async def _shut_down_on(self, signum: int, shutdown_lock: trio.Lock) -> None:
         setting = "shutdown-on-sigint" if signum == signal.SIGINT else "shutdown-on-sigterm"
-        words = self._engine.config_get(setting)[setting].split()
-        save = True if "save" in words else False if "nosave" in words else None
+        options = self._engine.config_get(setting)[setting].split()
+        save = True if "save" in options else False if "nosave" in options else None
         # A repeated signal forces the exit, because the failed save has already been logged.
-        force = self._ends_unsaved or self._has_said_why or "force" in words
-        request = EndRequest(save=save, force=force, now="now" in words)
-        async with one_by_one:
-            has_ended = await self._ending.begin(request)
-        if not has_ended:
-            self._has_said_why |= self._ending.has_refused
-            outlook = "; the next signal will force this node to exit" if self._has_said_why else ""
-            log.error("not stopping: the save failed or the shutdown was aborted%s", outlook)
+        force = self._exit_if_save_fails or self._has_logged_save_failure or "force" in options
+        request = ShutdownRequest(save=save, force=force, now="now" in options)
+        async with shutdown_lock:
+            is_stopping = await self._shutdown.begin(request)
+        if not is_stopping:
+            self._has_logged_save_failure |= self._shutdown.was_refused
+            hint = "; the next signal will force this node to exit" if self._has_logged_save_failure else ""
+            log.error("not stopping: the save failed or the shutdown was aborted%s", hint)
 
 
 def prepare_process() -> None:
@@ -228,7 +228,7 @@ def prepare_process() -> None:
     # Otherwise a full collection would traverse every imported object.
     gc.freeze()
     try:
-        ask_for_short_slices()
+        request_short_time_slices()
     except OSError as exc:
         log.debug("short scheduler time slices are not available: %s", exc)
 

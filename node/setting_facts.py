@@ -12,4 +12,4 @@ if TYPE_CHECKING:
 @cache
 def facts_by_name() -> "dict[str, SettingFacts]":
     """Return the metadata of all settings by name, including aliases."""
-    return {name: facts for facts in settings() for name in (facts["name"], *facts["aliases"])}
+    return {name: info for info in settings() for name in (info["name"], *info["aliases"])}

@@ -21,12 +21,12 @@ def to_engine_units(name: str, value: str) -> str:
     unit = facts_by_name()[name]["unit"] if name in facts_by_name() else ""
     if name == _BUFFER_LIMITS:
         # Groups of CLASS HARD-LIMIT SOFT-LIMIT SECONDS.
-        words = enumerate(value.split(" "))
-        return " ".join(_duration(word, "s") if index % 4 == 3 else _size(word) for index, word in words)
+        fields = enumerate(value.split(" "))
+        return " ".join(_duration(field, "s") if index % 4 == 3 else _size(field) for index, field in fields)
     if name == "save":
         # Pairs of SECONDS CHANGES.
-        words = enumerate(value.split(" "))
-        return " ".join(word if index % 2 else _duration(word, "s") for index, word in words)
+        fields = enumerate(value.split(" "))
+        return " ".join(field if index % 2 else _duration(field, "s") for index, field in fields)
     if unit in MICROSECONDS:
         return _duration(value, unit)
     if unit == "bytes" and (size_bytes := parse_size(value)) is not None:

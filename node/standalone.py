@@ -15,10 +15,10 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
-from pycluster.node._engine import DirectoryTakenError, Engine
-from pycluster.node.baseline import present_settings
+from pycluster.node._engine import DirectoryLockedError, Engine
+from pycluster.node.baseline import current_settings
 from pycluster.node.process import loading
-from pycluster.node.process.early_turns import EarlyTurns
+from pycluster.node.process.early_turns import StartupLoop
 from pycluster.node.process.listening import listen, listen_memcached, listen_unix
 from pycluster.runtime import clock, service_manager
 from pycluster.runtime.pid_file import pid_file
@@ -46,7 +46,7 @@ class StandaloneSpec(NamedTuple):
         primary: The host and port to replicate from at startup, until REPLICAOF changes it.
         saves_by_default: The save points in ``settings`` are only a default, and are disabled if another node
             has locked the directory.
-        ends_unsaved: Whether a signal stops the node even if it cannot save its data.
+        exit_if_save_fails: Whether a signal stops the node even if it cannot save its data.
         renamed: Maps command names to new names. An empty name disables the command.
         config_file: The configuration file that INFO reports; empty if there is none.
         settings_file: The file that CONFIG REWRITE updates, or None.
@@ -61,7 +61,7 @@ class StandaloneSpec(NamedTuple):
     memcached_port: int = 0
     primary: tuple[str, int] | None = None
     saves_by_default: bool = False
-    ends_unsaved: bool = True
+    exit_if_save_fails: bool = True
     renamed: Mapping[str, str] = MappingProxyType({})
     config_file: str = ""
     settings_file: "SettingsFile | None" = None
@@ -69,7 +69,7 @@ class StandaloneSpec(NamedTuple):
     on_ready: Callable[[], None] = service_manager.say_ready
 
 
-class OpenNode(NamedTuple):
+class ListeningNode(NamedTuple):
     """A node that is listening. ``port`` is 0 if it listens only on a Unix socket."""
 
     spec: StandaloneSpec
@@ -83,7 +83,7 @@ def run_standalone(spec: StandaloneSpec) -> bool:
     Returns whether all data that had to be saved at shutdown was saved.
 
     Raises:
-        DirectoryTakenError: persistence is enabled, but another node has locked the directory.
+        DirectoryLockedError: persistence is enabled, but another node has locked the directory.
         EngineError: a setting is unknown or out of range, or a data file is corrupt.
         ListenError: the port is in use, or the address does not belong to this machine.
     """
@@ -91,17 +91,17 @@ def run_standalone(spec: StandaloneSpec) -> bool:
         signal.pthread_sigmask(signal.SIG_BLOCK, DEFERRED_SIGNALS)
         node = open_standalone(spec)
         spec.on_listening()
-        with EarlyTurns(node.engine, spec.on_ready) as early:
+        with StartupLoop(node.engine, spec.on_ready) as startup_loop:
             from pycluster.node.process.host_loop import HostLoop
             from pycluster.node.server import prepare_process
             from pycluster.node.standalone_server import serve_standalone
 
             prepare_process()
         host_loop = HostLoop()
-        return host_loop.run(partial(serve_standalone, node, early=early, host_loop=host_loop))
+        return host_loop.run(partial(serve_standalone, node, startup_loop=startup_loop, host_loop=host_loop))
 
 
-def open_standalone(spec: StandaloneSpec) -> OpenNode:
+def open_standalone(spec: StandaloneSpec) -> ListeningNode:
     """Start listening and loading the data files. Raises the same errors as :func:`run_standalone`."""
     settings = {**spec.settings, "bind": spec.bind}
     engine = Engine(config=settings, node_id=clock.new_node_id(), run_id=clock.new_node_id())
@@ -110,9 +110,9 @@ def open_standalone(spec: StandaloneSpec) -> OpenNode:
 
         load_acl_file(engine)
     if engine.passed_over_rules:
-        from pycluster.node.acl_file import log_passed_over
+        from pycluster.node.acl_file import log_ignored_rules
 
-        log_passed_over(engine)
+        log_ignored_rules(engine)
     engine.set_config_file(spec.config_file)
     for command, name in spec.renamed.items():
         engine.rename_command(command, name.encode("utf-8", "surrogateescape"))
@@ -125,26 +125,26 @@ def open_standalone(spec: StandaloneSpec) -> OpenNode:
         listen_memcached(engine, spec.bind, spec.memcached_port)
     listen_unix(engine)
     if spec.settings_file is not None:
-        spec.settings_file.started(present_settings(engine))
-    _claim_directory(engine, saves_by_default=spec.saves_by_default)
+        spec.settings_file.record_startup_adjustments(current_settings(engine))
+    _lock_directory(engine, saves_by_default=spec.saves_by_default)
     loading.begin(engine, loading.find(engine, Path()))
-    return OpenNode(spec, engine, port or tls_port)
+    return ListeningNode(spec, engine, port or tls_port)
 
 
-def _claim_directory(engine: Engine, *, saves_by_default: bool) -> None:
+def _lock_directory(engine: Engine, *, saves_by_default: bool) -> None:
     """Lock the directory. If that is not possible and saving is only a default, disable saving instead.
 
-    Raises `DirectoryTakenError` if the directory is locked and persistence was requested.
+    Raises `DirectoryLockedError` if the directory is locked and persistence was requested.
     """
     if engine.config_get("save")["save"] and not os.access(".", os.W_OK | os.X_OK, effective_ids=True):
         # A node that is configured to save but cannot would refuse to shut down.
-        outlook = "saving is disabled" if saves_by_default else "saves will fail"
-        log.warning("%s is not writable, so %s; set `dir` to use another directory", Path.cwd(), outlook)
+        consequence = "saving is disabled" if saves_by_default else "saves will fail"
+        log.warning("%s is not writable, so %s; set `dir` to use another directory", Path.cwd(), consequence)
         if saves_by_default:
             engine.config_set({"save": ""})
     try:
-        engine.claim_directory()
-    except DirectoryTakenError as exc:
+        engine.lock_directory()
+    except DirectoryLockedError as exc:
         if not saves_by_default or engine.config_get("appendonly")["appendonly"] == "yes":
             raise
         log.warning("%s; saving is disabled on this node", exc)

@@ -8,22 +8,22 @@ import trio
 from pycluster.node.commands.acl import AclFileCommands
 from pycluster.node.commands.config import ConfigCommands
 from pycluster.node.commands.replication import ReplicationCommands
-from pycluster.node.process.early_turns import EarlyTurns
+from pycluster.node.process.early_turns import StartupLoop
 from pycluster.node.process.host_loop import HostLoop
-from pycluster.node.process.turns import Turns
+from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.failover import Failover
 from pycluster.node.replication.replication import PrimaryAddress, PrimaryLink
 from pycluster.node.server import Server
 from pycluster.runtime import clock, logs
 
 if TYPE_CHECKING:
-    from pycluster.node.standalone import OpenNode
+    from pycluster.node.standalone import ListeningNode
 
 
 async def serve_standalone(
-    node: "OpenNode",
+    node: "ListeningNode",
     *,
-    early: EarlyTurns | None = None,
+    startup_loop: StartupLoop | None = None,
     host_loop: HostLoop | None = None,
     task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> bool:
@@ -33,23 +33,23 @@ async def serve_standalone(
 
     Args:
         node: A node that is already listening.
-        early: The startup loop that has served the node so far.
+        startup_loop: The startup loop that has served the node so far.
         host_loop: The loop that runs trio in guest mode, if any.
     """
     engine, spec = node.engine, node.spec
     replication = PrimaryLink(engine, node.port, clock.new_rng())
     if spec.primary is not None:
-        replication.follow(PrimaryAddress(*spec.primary))
-    turns = Turns()
+        replication.replicate_from(PrimaryAddress(*spec.primary))
+    turns = TurnNotifier()
     failover = Failover(engine, replication, turns)
     config_table = ConfigCommands(engine, spec.settings_file).table()
     acl_table = AclFileCommands(engine).table()
-    if early is not None:
+    if startup_loop is not None:
         # A client may have changed the log level during startup.
         logs.set_level(engine.config_get("loglevel")["loglevel"])
 
-    async def say_ready() -> None:
-        if early is None or not early.is_loaded:
+    async def notify_ready() -> None:
+        if startup_loop is None or not startup_loop.is_loaded:
             spec.on_ready()
 
     server = Server(
@@ -57,10 +57,10 @@ async def serve_standalone(
         {**config_table, **acl_table, **ReplicationCommands(replication, failover).table()},
         replication,
         turns,
-        when_loaded=(say_ready, replication.run, failover.run),
-        ends_unsaved=spec.ends_unsaved,
-        obeys_insistence=True,
+        tasks_after_load=(notify_ready, replication.run, failover.run),
+        exit_if_save_fails=spec.exit_if_save_fails,
+        exit_on_second_sigint=True,
         host_loop=host_loop,
-        waiting=() if early is None else early.waiting,
+        pending_requests=() if startup_loop is None else startup_loop.pending_requests,
     )
     return await server.serve(partial(task_status.started, node.port))

@@ -34,13 +34,13 @@ class ConfigFile:
         given = {name: facts["default"] for name, facts in names.items()} | dict(defaults)
         self._baseline = Baseline(given, given | {"dir": str(start.directory)} | start.shown())
 
-    def started(self, actual: Mapping[str, str]) -> None:
+    def record_startup_adjustments(self, actual: Mapping[str, str]) -> None:
         """Record the actual settings once the server is listening, since it adjusts some of them at
         startup.
         """
-        self._baseline.started(actual)
+        self._baseline.record_startup_adjustments(actual)
 
-    def keep(self, present: Mapping[str, str]) -> Collection[str]:
+    def save(self, current: Mapping[str, str]) -> Collection[str]:
         """Write the current settings to the file and return the names of those that changed.
 
         Raises:
@@ -53,14 +53,14 @@ class ConfigFile:
         for each in parse(decode(old)):
             if each.name == "dir":
                 # Leave the ``dir`` line alone: clients cannot change it, and it may be a relative path.
-                present = {**present, "dir": self._default_directory}
+                current = {**current, "dir": self._default_directory}
             elif each.name in names:
                 said.follow(each)
         in_file = said.shown()
-        wanted = self._baseline.differences(present)
+        wanted = self._baseline.differences(current)
         changed = {name: value for name, value in wanted.items() if self._included.get(name) != value}
         # A setting that was reset to its default keeps its line, with the new value.
-        changed |= {name: present[name] for name in map(names.__getitem__, in_file) if name in present}
+        changed |= {name: current[name] for name in map(names.__getitem__, in_file) if name in current}
         changed = {name: value for name, value in changed.items() if in_file.get(name) != value}
         leads_again = changed.get("replicaof") == ""
         if leads_again:

@@ -51,7 +51,7 @@ def start(args: Sequence[str]) -> NoReturn:
         _refuse(str(exc))
     except ListenError as exc:
         what = "Failed opening Unix" if exc.port is None else "Could not create server TCP listening"
-        log.critical("%s socket %s: bind: %s", what, exc.place, exc.reason)
+        log.critical("%s socket %s: bind: %s", what, exc.address, exc.reason)
     except (UnreadableFileError, EngineError) as exc:
         log.critical("%s", exc)
     sys.exit(STATUS_FAILED)
@@ -98,7 +98,7 @@ def _run(arguments: Arguments) -> int:
         memcached_port=memcached_port,
         primary=configuration.primary,
         saves_by_default="save" not in configuration.settings,
-        ends_unsaved=False,
+        exit_if_save_fails=False,
         renamed=configuration.renamed,
         config_file=str(file or ""),
         settings_file=None if file is None else ConfigFile(file, defaults, configuration),

@@ -69,12 +69,12 @@ def _run_bus(spec: dict[str, Any], log_file: Path, _core: int | None) -> None:
 
 
 def _run_node(spec: dict[str, Any], log_file: Path, core: int | None) -> None:
-    from pycluster.node._engine import start_keeper
+    from pycluster.node._engine import start_memory_holder
     from pycluster.node.member.process import run_member
     from pycluster.node.spec import NodeSpec
 
     try:
-        start_keeper()
+        start_memory_holder()
     except OSError as exc:
         print(
             "cannot start the memory holder, so connections will close more slowly if this node is "

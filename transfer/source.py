@@ -11,9 +11,9 @@ import attrs
 import trio
 
 from pycluster.client import Address
-from pycluster.node.replication.handshake import NOTHING_YET, HandshakeError, Introduction, SyncStart
-from pycluster.node.replication.link_stream import LinkStream, SecuringEngine
-from pycluster.node.replication.replication import PrimaryAddress, connect, reason_of
+from pycluster.node.replication.handshake import NO_REPLICATION_ID, HandshakeError, ReplicaInfo, SyncStart
+from pycluster.node.replication.link_stream import LinkStream, TlsEngine
+from pycluster.node.replication.replication import PrimaryAddress, connect, describe_error
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.freshness import Position
 from pycluster.transfer.translation.stream import KeyRecord, SourceStream, StreamCommand
@@ -74,7 +74,7 @@ class Source:
     address: Address
     user: str = ""
     password: str = attrs.field(default="", repr=False)
-    engine: SecuringEngine | None = None
+    engine: TlsEngine | None = None
     stream: SourceStream | None = None
     applied_offset: int = -1
     snapshot_applied: bool = False
@@ -84,7 +84,7 @@ class Source:
     changes: int = 0
     resyncs: int = 0
     say: Callable[[str], None] = lambda _text: None
-    _replication_id: str = NOTHING_YET
+    _replication_id: str = NO_REPLICATION_ID
     progressed: trio.Event = attrs.field(factory=trio.Event)
 
     async def run(self, take: Callable[[Batch], Awaitable[None]]) -> NoReturn:
@@ -141,21 +141,21 @@ class Source:
     async def _connect(self) -> tuple[LinkStream, SyncStart]:
         """Connect and request a partial resync if the snapshot was complete, otherwise a full sync."""
         follows = self.stream is not None and self.stream.snapshot_done
-        introduction = Introduction(
+        introduction = ReplicaInfo(
             user=self.user,
             password=self.password,
-            replication_id=self._replication_id if follows else NOTHING_YET,
+            replication_id=self._replication_id if follows else NO_REPLICATION_ID,
             offset=self.stream.offset if self.stream is not None and follows else -1,
         )
         try:
             return await connect(
                 PrimaryAddress(*self.address),
                 introduction,
-                silence_max_s=SILENCE_MAX_S,
+                timeout_s=SILENCE_MAX_S,
                 engine=self.engine,
             )
         except (HandshakeError, OSError, trio.BrokenResourceError, trio.TooSlowError) as exc:
-            raise SourceError(f"cannot replicate from {self._name}: {reason_of(exc)}") from exc
+            raise SourceError(f"cannot replicate from {self._name}: {describe_error(exc)}") from exc
 
     async def _read(
         self, connection: LinkStream, start: SyncStart, sender: trio.MemorySendChannel[Batch]
@@ -198,7 +198,7 @@ class Source:
             try:
                 return await self._connect()
             except SourceError as exc:
-                reason, hint = reason_of(exc.__cause__ or exc), "check that it is running"
+                reason, hint = describe_error(exc.__cause__ or exc), "check that it is running"
             failures += 1
             delay_s = min(2 * delay_s, RETRY_MAX_S)
         raise SourceError(f"cannot reconnect to {self._name}: {reason}; {hint}, then run the import again")
@@ -226,7 +226,7 @@ class Source:
                 with trio.fail_after(SILENCE_MAX_S):
                     data = bytes(await connection.receive_some(RECEIVE_BYTES))
             except (trio.BrokenResourceError, trio.TooSlowError) as exc:
-                return reason_of(exc)
+                return describe_error(exc)
             if not data:
                 return "the source closed the connection"
 

@@ -7,9 +7,9 @@ from pathlib import Path
 import trio
 
 from pycluster.node._engine import EngineError
-from pycluster.node.acl_file import AclEngine, load, log_passed_over, path_of, read, write
-from pycluster.node.answers import OK, Answer, CommandError
-from pycluster.node.commands.handling import Call, Table
+from pycluster.node.acl_file import AclEngine, acl_file_path, load, log_ignored_rules, read, write
+from pycluster.node.answers import OK, CommandError, CommandReply
+from pycluster.node.commands.handling import CommandCall, HandlerTable
 
 log = logging.getLogger(__name__)
 
@@ -19,30 +19,30 @@ class AclFileCommands:
 
     def __init__(self, engine: AclEngine) -> None:
         self._engine = engine
-        self._in_use = trio.Lock()
+        self._lock = trio.Lock()
 
-    def table(self) -> Table:
+    def table(self) -> HandlerTable:
         """Return the handlers by command name."""
         return {"ACL LOAD": self.load, "ACL SAVE": self.save}
 
-    async def load(self, _call: Call) -> Answer:
+    async def load(self, _call: CommandCall) -> CommandReply:
         """Load the users from the file. If any line is invalid, nothing changes."""
-        path = path_of(self._engine)
-        async with self._in_use:
+        path = acl_file_path(self._engine)
+        async with self._lock:
             try:
                 # Read in a thread, so that a slow disk does not block clients.
                 load(self._engine, path, await trio.to_thread.run_sync(read, path))
             except EngineError as exc:
                 log.warning("ACL LOAD: %s", exc)
                 raise CommandError(f"ERR {exc}") from exc
-        log_passed_over(self._engine)
+        log_ignored_rules(self._engine)
         log.info("ACL LOAD read the users from %s", path)
         return OK
 
-    async def save(self, _call: Call) -> Answer:
+    async def save(self, _call: CommandCall) -> CommandReply:
         """Write all users to the file atomically."""
-        path = Path(path_of(self._engine))
-        async with self._in_use:
+        path = Path(acl_file_path(self._engine))
+        async with self._lock:
             text = self._engine.users_text()
             try:
                 await trio.to_thread.run_sync(partial(write, path, text))

@@ -3,19 +3,19 @@
 import logging
 from typing import Protocol
 
-from pycluster.node.answers import OK, SILENCE, Answer, CommandError
-from pycluster.node.commands.handling import Call, Table
-from pycluster.node.process.ending import EndRequest
+from pycluster.node.answers import NO_REPLY, OK, CommandError, CommandReply
+from pycluster.node.commands.handling import CommandCall, HandlerTable
+from pycluster.node.process.ending import ShutdownRequest
 
 log = logging.getLogger(__name__)
 
-_SHUTDOWN_WORDS = frozenset({"SAVE", "NOSAVE", "NOW", "FORCE", "ABORT"})
+_SHUTDOWN_OPTIONS = frozenset({"SAVE", "NOSAVE", "NOW", "FORCE", "ABORT"})
 
 
-class End(Protocol):
-    """Controls the node's shutdown. See :class:`pycluster.node.process.ending.Ending`."""
+class ShutdownControl(Protocol):
+    """Controls the node's shutdown. See :class:`pycluster.node.process.ending.Shutdown`."""
 
-    async def begin(self, request: EndRequest) -> bool:
+    async def begin(self, request: ShutdownRequest) -> bool:
         """Shut the node down. Return False if it keeps running."""
 
     def abort(self) -> bool:
@@ -25,31 +25,31 @@ class End(Protocol):
 class AdminCommands:
     """Handlers that act on the node process."""
 
-    def __init__(self, end: End) -> None:
-        self._end = end
+    def __init__(self, shutdown_control: ShutdownControl) -> None:
+        self._shutdown_control = shutdown_control
 
-    def table(self) -> Table:
+    def table(self) -> HandlerTable:
         """Return the handlers by command name."""
         return {"SHUTDOWN": self.shutdown}
 
-    async def shutdown(self, call: Call) -> Answer:
+    async def shutdown(self, call: CommandCall) -> CommandReply:
         """``SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]``. On success, the connection closes without a
         reply.
 
         Without NOW, replicas get ``shutdown-timeout`` seconds to catch up, during which another client may
         ABORT. If the save fails, the node keeps running unless FORCE is given.
         """
-        words = {argument.decode("utf-8", "replace").upper() for argument in call.arguments}
-        contradictory = {"SAVE", "NOSAVE"} <= words or ("ABORT" in words and len(words) > 1)
-        if contradictory or not words <= _SHUTDOWN_WORDS:
+        options = {argument.decode("utf-8", "replace").upper() for argument in call.arguments}
+        contradictory = {"SAVE", "NOSAVE"} <= options or ("ABORT" in options and len(options) > 1)
+        if contradictory or not options <= _SHUTDOWN_OPTIONS:
             raise CommandError("ERR syntax error")
-        if "ABORT" in words:
-            if not self._end.abort():
+        if "ABORT" in options:
+            if not self._shutdown_control.abort():
                 raise CommandError("ERR No shutdown in progress.")
             return OK
-        save = True if "SAVE" in words else False if "NOSAVE" in words else None
+        save = True if "SAVE" in options else False if "NOSAVE" in options else None
         log.info("stopping on SHUTDOWN")
-        request = EndRequest(save=save, force="FORCE" in words, now="NOW" in words)
-        if not await self._end.begin(request):
+        request = ShutdownRequest(save=save, force="FORCE" in options, now="NOW" in options)
+        if not await self._shutdown_control.begin(request):
             raise CommandError("ERR Errors trying to SHUTDOWN. Check logs.")
-        return SILENCE
+        return NO_REPLY

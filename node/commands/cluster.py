@@ -10,52 +10,52 @@ import attrs
 from pycluster.cluster.care.handover import SwitchoverOutcome
 from pycluster.cluster.topology import NO_VIEW_YET
 from pycluster.cluster.view import ClusterView, NodeId, NodeRecord, Role
-from pycluster.node.answers import OK, Answer, CommandError, Verbatim
+from pycluster.node.answers import OK, CommandError, CommandReply, VerbatimString
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
-from pycluster.node.commands.handling import Call, Handler, Table
+from pycluster.node.commands.handling import CommandCall, Handler, HandlerTable
 
 
 @attrs.frozen(kw_only=True)
-class Standing:
+class ClusterState:
     """A node's current knowledge of its cluster, and whether it is serving.
 
-    ``heard`` is False until the first topology arrives; until then ``replies`` shows only this node.
+    ``has_view`` is False until the first topology arrives; until then ``replies`` shows only this node.
     ``offsets`` returns the known replication offsets of this shard's nodes. ``has_left`` is True once the
     node is no longer a member.
     """
 
     replies: ClusterReplies
-    heard: bool
+    has_view: bool
     serving: bool
     counters: LinkCounters
     offsets: Callable[[], Mapping[NodeId, int]]
     has_left: bool = False
 
 
-class HandOver(Protocol):
-    """Requests a switchover in the node's shard. See ``BusLink.hand_over``."""
+class RequestSwitchover(Protocol):
+    """Requests a switchover in the node's shard. See ``BusLink.request_switchover``."""
 
-    async def __call__(self, *, to_me: bool, is_forced: bool = False) -> str:
+    async def __call__(self, *, promote_self: bool, is_forced: bool = False) -> str:
         """Return an error message, or an empty string on success."""
 
 
 class ClusterCommands:
     """Handlers that reply from the node's current view of the cluster.
 
-    ``hand_over`` requests a switchover in this node's shard from the bus.
+    ``request_switchover`` requests a switchover in this node's shard from the bus.
     """
 
     def __init__(
         self,
-        standing: Callable[[], Standing],
-        hand_over: HandOver,
+        cluster_state: Callable[[], ClusterState],
+        request_switchover: RequestSwitchover,
     ) -> None:
-        self._standing = standing
-        self._hand_over = hand_over
+        self._cluster_state = cluster_state
+        self._request_switchover = request_switchover
 
-    def table(self) -> Table:
+    def table(self) -> HandlerTable:
         """Return the handlers by command name."""
-        answered: dict[str, Handler] = {
+        handlers: dict[str, Handler] = {
             "SLOTS": self.slots,
             "SHARDS": self.shards,
             "NODES": self.nodes,
@@ -68,65 +68,67 @@ class ClusterCommands:
             "COUNT-FAILURE-REPORTS": self.count_failure_reports,
             "FAILOVER": self.failover,
         }
-        return {f"CLUSTER {name}": handler for name, handler in answered.items()}
+        return {f"CLUSTER {name}": handler for name, handler in handlers.items()}
 
-    def slots(self, call: Call) -> Answer:
+    def slots(self, call: CommandCall) -> CommandReply:
         """``CLUSTER SLOTS``"""
         return self._replies.slots(call.local_address)
 
-    def shards(self, call: Call) -> Answer:
+    def shards(self, call: CommandCall) -> CommandReply:
         """``CLUSTER SHARDS``"""
-        standing = self._standing()
-        return standing.replies.shards(call.local_address, standing.offsets())
+        cluster_state = self._cluster_state()
+        return cluster_state.replies.shards(call.local_address, cluster_state.offsets())
 
-    def nodes(self, call: Call) -> Answer:
+    def nodes(self, call: CommandCall) -> CommandReply:
         """``CLUSTER NODES``"""
-        return Verbatim(self._replies.nodes(call.local_address))
+        return VerbatimString(self._replies.nodes(call.local_address))
 
-    def info(self, _call: Call) -> Answer:
+    def info(self, _call: CommandCall) -> CommandReply:
         """``CLUSTER INFO``"""
-        standing = self._standing()
-        return Verbatim(standing.replies.info(serving=standing.serving, counters=standing.counters))
+        cluster_state = self._cluster_state()
+        return VerbatimString(
+            cluster_state.replies.info(serving=cluster_state.serving, counters=cluster_state.counters)
+        )
 
-    def my_id(self, _call: Call) -> Answer:
+    def my_id(self, _call: CommandCall) -> CommandReply:
         """``CLUSTER MYID``"""
         return self._replies.me.node_id
 
-    def my_shard_id(self, _call: Call) -> Answer:
+    def my_shard_id(self, _call: CommandCall) -> CommandReply:
         """``CLUSTER MYSHARDID``"""
-        standing = self._standing()
-        if not standing.heard:
+        cluster_state = self._cluster_state()
+        if not cluster_state.has_view:
             raise CommandError(f"CLUSTERDOWN {NO_VIEW_YET}")
-        return standing.replies.me.shard_id
+        return cluster_state.replies.me.shard_id
 
-    def links(self, _call: Call) -> Answer:
+    def links(self, _call: CommandCall) -> CommandReply:
         """``CLUSTER LINKS``"""
         return self._replies.links()
 
-    def replicas(self, call: Call) -> Answer:
+    def replicas(self, call: CommandCall) -> CommandReply:
         """``CLUSTER REPLICAS node-id``"""
-        primary = named(self._replies.view, call)
+        primary = node_from_argument(self._replies.view, call)
         if primary.role is not Role.PRIMARY:
             raise CommandError("ERR The specified node is not a master")
         return self._replies.replicas(primary, call.local_address)
 
-    def count_failure_reports(self, call: Call) -> Answer:
+    def count_failure_reports(self, call: CommandCall) -> CommandReply:
         """``CLUSTER COUNT-FAILURE-REPORTS node-id``: at most 1, because a single bus monitors each node."""
-        return int(named(self._replies.view, call).is_failing)
+        return int(node_from_argument(self._replies.view, call).is_failing)
 
-    async def failover(self, call: Call) -> Answer:
+    async def failover(self, call: CommandCall) -> CommandReply:
         """``CLUSTER FAILOVER [FORCE | TAKEOVER]``: promote this replica.
 
         The reply is sent once the promotion is complete. FORCE promotes it even if the primary is down and
         other replicas may have more data. TAKEOVER is treated like FORCE, because a single coordinator
         decides.
         """
-        words = [word.upper() for word in call.arguments]
-        if words not in ([], [b"FORCE"], [b"TAKEOVER"]):
+        options = [option.upper() for option in call.arguments]
+        if options not in ([], [b"FORCE"], [b"TAKEOVER"]):
             raise CommandError("ERR syntax error")
         if self._replies.me.role is Role.PRIMARY:
             raise CommandError("ERR You should send CLUSTER FAILOVER to a replica")
-        problem = await self._hand_over(promote_self=True, is_forced=bool(words))
+        problem = await self._request_switchover(promote_self=True, is_forced=bool(options))
         if problem == SwitchoverOutcome.PRIMARY_DOWN.value:
             raise CommandError("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE")
         if problem:
@@ -135,10 +137,10 @@ class ClusterCommands:
 
     @property
     def _replies(self) -> ClusterReplies:
-        return self._standing().replies
+        return self._cluster_state().replies
 
 
-def named(view: ClusterView, call: Call) -> NodeRecord:
+def node_from_argument(view: ClusterView, call: CommandCall) -> NodeRecord:
     """Return the node named by the command's first argument. Raises `CommandError` if it is unknown."""
     text = call.arguments[0].decode("utf-8", "replace")
     record = view.get(text.lower())

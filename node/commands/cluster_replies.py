@@ -12,12 +12,12 @@ import attrs
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.topology import EndpointType, advertised_ip, advertised_port, endpoint
 from pycluster.cluster.view import ClusterView, Health, LinkState, NodeId, NodeRecord, OpenSlot, Role
-from pycluster.node.answers import Plain
+from pycluster.node.answers import PlainValue
 
-ADDRESSES_KEPT_MAX = 64
+CACHED_REPLIES_MAX = 64
 """Maximum number of cached replies, which vary by local address. A host has far fewer addresses."""
 
-_HEALTH_WORDS = {
+_HEALTH_NAMES = {
     Health.ONLINE: "online",
     Health.LOADING: "loading",
     Health.PFAIL: "online",
@@ -49,22 +49,22 @@ class ClusterReplies:
         self.view = view
         self._endpoint_type = endpoint_type
         self._me = view.node(node_id)
-        self._rendered: dict[tuple[str, str], Plain] = {}
+        self._cache: dict[tuple[str, str], PlainValue] = {}
 
     @property
     def me(self) -> NodeRecord:
         """The replying node's record."""
         return self._me
 
-    def slots(self, local_address: str) -> Plain:
+    def slots(self, local_address: str) -> PlainValue:
         """``CLUSTER SLOTS``: the start, end, primary and live replicas of each slot range.
 
         Args:
             local_address: The address that the client connected to. It replaces wildcard hosts.
         """
-        return self._once("slots", local_address, self._slots)
+        return self._cached("slots", local_address, self._slots)
 
-    def shards(self, local_address: str, offsets: Mapping[NodeId, int]) -> Plain:
+    def shards(self, local_address: str, offsets: Mapping[NodeId, int]) -> PlainValue:
         """``CLUSTER SHARDS``: the slots and all nodes, live or not, of each shard. The fields match Valkey 9.
 
         Args:
@@ -77,13 +77,13 @@ class ClusterReplies:
 
     def nodes(self, local_address: str) -> str:
         """``CLUSTER NODES``: one line per node."""
-        return str(self._once("nodes", local_address, self._nodes))
+        return str(self._cached("nodes", local_address, self._nodes))
 
-    def replicas(self, primary: NodeRecord, local_address: str) -> Plain:
+    def replicas(self, primary: NodeRecord, local_address: str) -> PlainValue:
         """``CLUSTER REPLICAS``: one line per replica of `primary`."""
         return [self._line(replica, local_address) for replica in self.view.replicas_of(primary)]
 
-    def links(self) -> Plain:
+    def links(self) -> PlainValue:
         """``CLUSTER LINKS``: the reachable nodes.
 
         Nodes have no cluster bus links to each other; the buses carry all messages. To match Redis, each node
@@ -133,19 +133,19 @@ class ClusterReplies:
         return "".join(f"{name}:{value}\r\n" for name, value in fields.items())
 
     @cached_property
-    def _address_matters(self) -> bool:
+    def _depends_on_local_address(self) -> bool:
         return not all(advertised_ip(node) for node in self.view.nodes)
 
-    def _once(self, name: str, local_address: str, render: Callable[[str], Plain]) -> Plain:
-        key = (name, local_address if self._address_matters else "")
-        if key not in self._rendered:
-            if len(self._rendered) >= ADDRESSES_KEPT_MAX:
-                self._rendered.clear()
-            self._rendered[key] = render(local_address)
-        return self._rendered[key]
+    def _cached(self, name: str, local_address: str, render: Callable[[str], PlainValue]) -> PlainValue:
+        key = (name, local_address if self._depends_on_local_address else "")
+        if key not in self._cache:
+            if len(self._cache) >= CACHED_REPLIES_MAX:
+                self._cache.clear()
+            self._cache[key] = render(local_address)
+        return self._cache[key]
 
-    def _slots(self, local_address: str) -> Plain:
-        entries: dict[SlotRange, Plain] = {}
+    def _slots(self, local_address: str) -> PlainValue:
+        entries: dict[SlotRange, PlainValue] = {}
         for primary in self.view.slot_owners:
             up = [replica for replica in self.view.replicas_of(primary) if not replica.is_failing]
             members = [self._slots_node(node, local_address) for node in (primary, *up)]
@@ -156,13 +156,13 @@ class ClusterReplies:
         return "".join(self._line(node, local_address) + "\n" for node in self.view.nodes)
 
     def _line(self, node: NodeRecord, local_address: str) -> str:
-        mine = node is self._me
+        is_self = node is self._me
         primary = self.view.primary_of(node)
-        flags = ["myself"] if mine else []
+        flags = ["myself"] if is_self else []
         flags.append("master" if node.role is Role.PRIMARY else "slave")
-        if node.health in _HEALTH_FLAGS and not mine:
+        if node.health in _HEALTH_FLAGS and not is_self:
             flags.append(_HEALTH_FLAGS[node.health])
-        connected = mine or node.link is LinkState.CONNECTED
+        connected = is_self or node.link is LinkState.CONNECTED
         fields = (
             node.node_id,
             f"{_ip(node, local_address)}:{advertised_port(node)}@{node.bus_port}"
@@ -172,12 +172,12 @@ class ClusterReplies:
             # A bus does not ping its nodes, so the ping and pong fields show when the node's state last
             # changed.
             "0" if connected else str(node.changed_unix_ms),
-            "0" if mine else str(node.changed_unix_ms),
+            "0" if is_self else str(node.changed_unix_ms),
             str(self._epoch(node)),
             "connected" if connected else "disconnected",
             *map(str, node.slots),
             # As in Redis, a node shows only its own migrating and importing slots. Tools query every node.
-            *(_open_slot(each) for each in node.open_slots if mine),
+            *(_open_slot(each) for each in node.open_slots if is_self),
         )
         return " ".join(fields)
 
@@ -186,23 +186,23 @@ class ClusterReplies:
         primary = self.view.primary_of(node)
         return node.config_epoch if primary is None else primary.config_epoch
 
-    def _slots_node(self, node: NodeRecord, local_address: str) -> Plain:
+    def _slots_node(self, node: NodeRecord, local_address: str) -> PlainValue:
         # The trailing metadata map holds the addresses that are not already in the endpoint.
-        others: dict[str, Plain] = {}
+        metadata: dict[str, PlainValue] = {}
         if self._endpoint_type is not EndpointType.IP:
-            others["ip"] = _ip(node, local_address)
+            metadata["ip"] = _ip(node, local_address)
         if self._endpoint_type is not EndpointType.HOSTNAME and node.announced.hostname:
-            others["hostname"] = node.announced.hostname
-        return [self._endpoint(node, local_address), advertised_port(node), node.node_id, others]
+            metadata["hostname"] = node.announced.hostname
+        return [self._endpoint(node, local_address), advertised_port(node), node.node_id, metadata]
 
     def _shard(
         self, members: tuple[NodeRecord, ...], local_address: str, offsets: Mapping[NodeId, int]
-    ) -> Plain:
-        ends = [slot for slots in members[0].slots for slot in (slots.start, slots.end)]
+    ) -> PlainValue:
+        bounds = [slot for slots in members[0].slots for slot in (slots.start, slots.end)]
         nodes = [self._shard_node(node, local_address, offsets.get(node.node_id, 0)) for node in members]
-        return {"slots": ends, "nodes": nodes, "id": members[0].shard_id}
+        return {"slots": bounds, "nodes": nodes, "id": members[0].shard_id}
 
-    def _shard_node(self, node: NodeRecord, local_address: str, offset: int) -> Plain:
+    def _shard_node(self, node: NodeRecord, local_address: str, offset: int) -> PlainValue:
         return {
             "id": node.node_id,
             "port": advertised_port(node),
@@ -211,7 +211,7 @@ class ClusterReplies:
             **({"hostname": node.announced.hostname} if node.announced.hostname else {}),
             "role": "master" if node.role is Role.PRIMARY else "replica",
             "replication-offset": offset,
-            "health": _HEALTH_WORDS[node.health],
+            "health": _HEALTH_NAMES[node.health],
         }
 
     def _endpoint(self, node: NodeRecord, local_address: str) -> str | None:

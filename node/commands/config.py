@@ -7,9 +7,9 @@ from typing import Any, Protocol
 
 import trio
 
-from pycluster.node.answers import OK, Answer, CommandError
-from pycluster.node.baseline import present_settings
-from pycluster.node.commands.handling import Call, Table
+from pycluster.node.answers import OK, CommandError, CommandReply
+from pycluster.node.baseline import current_settings
+from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.runtime.redis_conf import ConfigFileError
 
 log = logging.getLogger(__name__)
@@ -31,12 +31,12 @@ class ConfigEngine(Protocol):
 class SettingsFile(Protocol):
     """Persists settings across restarts."""
 
-    def started(self, actual: Mapping[str, str]) -> None:
+    def record_startup_adjustments(self, actual: Mapping[str, str]) -> None:
         """Record the settings that the node adjusted itself at startup, such as ``maxclients`` under a low
         open-file limit.
         """
 
-    def keep(self, present: Mapping[str, str]) -> Collection[str]:
+    def save(self, current: Mapping[str, str]) -> Collection[str]:
         """Save the changed settings and return their names. Raises `ConfigFileError` or `OSError`."""
 
 
@@ -51,29 +51,29 @@ class ConfigCommands:
     def __init__(self, engine: ConfigEngine, file: SettingsFile | None) -> None:
         self._engine = engine
         self._file = file
-        self._writing = trio.Lock()
+        self._write_lock = trio.Lock()
 
-    def table(self) -> Table:
+    def table(self) -> HandlerTable:
         """Return the handlers by command name."""
         return {"CONFIG REWRITE": self.rewrite}
 
-    async def rewrite(self, _call: Call) -> Answer:
+    async def rewrite(self, _call: CommandCall) -> CommandReply:
         """Persist the changed settings for the next start."""
         if self._file is None:
             raise CommandError("ERR The server is running without a config file")
-        async with self._writing:
-            present = {**present_settings(self._engine), "replicaof": self._primary()}
+        async with self._write_lock:
+            current = {**current_settings(self._engine), "replicaof": self._primary_address()}
             try:
                 # Write in a thread, so that a slow disk does not block clients.
-                kept = await trio.to_thread.run_sync(partial(self._file.keep, present))
+                saved = await trio.to_thread.run_sync(partial(self._file.save, current))
             except (OSError, ConfigFileError) as exc:
                 log.error("CONFIG REWRITE failed: %s", exc)
                 reason = exc.strerror if isinstance(exc, OSError) else exc.reason
                 raise CommandError(f"ERR Rewriting config file: {reason}") from exc
-        log.info("CONFIG REWRITE saved %s", ", ".join(kept) or "nothing: no setting has changed")
+        log.info("CONFIG REWRITE saved %s", ", ".join(saved) or "nothing: no setting has changed")
         return OK
 
-    def _primary(self) -> str:
+    def _primary_address(self) -> str:
         """Return the primary's address in ``replicaof`` format, or an empty string if there is none."""
         state = self._engine.replication()
         return f"{state['host']} {state['port']}" if state["role"] == "replica" and state["host"] else ""

@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING, Protocol, cast
 import trio
 
 from pycluster.node._engine import ControlRequest, EngineError, Reply
-from pycluster.node.answers import Answer, CommandError, Silence, Simple, Verbatim
-from pycluster.node.commands.handling import Call, Handler, Table
+from pycluster.node.answers import CommandError, CommandReply, NoReply, SimpleString, VerbatimString
+from pycluster.node.commands.handling import CommandCall, Handler, HandlerTable
 
 if TYPE_CHECKING:
     from pycluster.node._engine import ReplyValue
 
 log = logging.getLogger(__name__)
 
-WAITING_MAX = 1_000
+PENDING_MAX = 1_000
 """Maximum number of pending async handlers. Further such commands fail immediately."""
 
 
@@ -27,7 +27,7 @@ class Replier(Protocol):
         """See ``Engine.reply``."""
 
 
-class Control:
+class CommandDispatcher:
     """Dispatches control requests. Async handlers run as tasks in ``tasks``.
 
     Args:
@@ -36,12 +36,12 @@ class Control:
         tasks: A nursery that is cancelled, along with pending handlers, when the node shuts down.
     """
 
-    def __init__(self, engine: Replier, table: Table, tasks: trio.Nursery) -> None:
+    def __init__(self, engine: Replier, table: HandlerTable, tasks: trio.Nursery) -> None:
         self._engine = engine
         self._table = table
         self._tasks = tasks
-        self._waiting_count = 0
-        self._latest: dict[int, trio.Event] = {}
+        self._pending_count = 0
+        self._last_command_done: dict[int, trio.Event] = {}
         """For each client, an event set when its latest command completes. The next command in the same
         transaction waits for it.
         """
@@ -49,26 +49,26 @@ class Control:
     def handle(self, request: ControlRequest) -> None:
         """Reply to a request now, or start a task that will. Never raises because of client input."""
         try:
-            handler, call = self._look_up(request)
-            answer = handler(call)
+            handler, call = self._find_handler(request)
+            result = handler(call)
         except CommandError as exc:
             self._reply(request.id, Reply.error(str(exc)))
         except Exception:
             self._reply_internal_error(request)
         else:
-            if not isawaitable(answer):
-                self._reply(request.id, to_reply(answer))
-            elif refusal := self._refusal_to_wait(request):
+            if not isawaitable(result):
+                self._reply(request.id, to_reply(result))
+            elif rejection := self._async_rejection(request):
                 # Close the coroutine to avoid a "never awaited" warning.
-                getattr(answer, "close", lambda: None)()
-                self._reply(request.id, Reply.error(refusal))
+                getattr(result, "close", lambda: None)()
+                self._reply(request.id, Reply.error(rejection))
             else:
-                self._waiting_count += 1
-                before, ended = self._latest.get(request.client_id), trio.Event()
-                self._latest[request.client_id] = ended
-                self._tasks.start_soon(self._answer_later, request, answer, before, ended)
+                self._pending_count += 1
+                previous_done, done = self._last_command_done.get(request.client_id), trio.Event()
+                self._last_command_done[request.client_id] = done
+                self._tasks.start_soon(self._reply_later, request, result, previous_done, done)
 
-    def _refusal_to_wait(self, request: ControlRequest) -> str:
+    def _async_rejection(self, request: ControlRequest) -> str:
         """Return the error for an async command that must be rejected, or an empty string."""
         if request.is_from_script:
             # A script or transaction blocks all clients, and the command might wait for those clients in
@@ -77,20 +77,20 @@ class Control:
             return f"ERR {name} is a blocking command and cannot be called from a script"
         return (
             "ERR too many administrative commands are pending on this node"
-            if self._waiting_count >= WAITING_MAX
+            if self._pending_count >= PENDING_MAX
             else ""
         )
 
-    async def _answer_later(
+    async def _reply_later(
         self,
         request: ControlRequest,
-        awaitable: Awaitable[Answer],
-        before: trio.Event | None,
-        ended: trio.Event,
+        awaitable: Awaitable[CommandReply],
+        previous_done: trio.Event | None,
+        done: trio.Event,
     ) -> None:
         try:
-            if before is not None:
-                await before.wait()
+            if previous_done is not None:
+                await previous_done.wait()
             reply = to_reply(await awaitable)
         except CommandError as exc:
             self._reply(request.id, Reply.error(str(exc)))
@@ -99,19 +99,21 @@ class Control:
         else:
             self._reply(request.id, reply)
         finally:
-            self._waiting_count -= 1
-            ended.set()
-            if self._latest.get(request.client_id) is ended:
-                del self._latest[request.client_id]
+            self._pending_count -= 1
+            done.set()
+            if self._last_command_done.get(request.client_id) is done:
+                del self._last_command_done[request.client_id]
 
-    def _look_up(self, request: ControlRequest) -> tuple[Handler, Call]:
-        """Return a request's handler and its `Call`. Raises `LookupError` if there is no handler."""
+    def _find_handler(self, request: ControlRequest) -> tuple[Handler, CommandCall]:
+        """Return a request's handler and its `CommandCall`. Raises `LookupError` if there is no handler."""
         argv = request.argv
-        for words_count in (2, 1):
-            name = b" ".join(argv[:words_count]).decode("utf-8", "replace")
+        for name_length in (2, 1):
+            name = b" ".join(argv[:name_length]).decode("utf-8", "replace")
             handler = self._table.get(name)
             if handler is not None:
-                return handler, Call(arguments=tuple(argv[words_count:]), local_address=request.local_address)
+                return handler, CommandCall(
+                    arguments=tuple(argv[name_length:]), local_address=request.local_address
+                )
         raise LookupError("no handler for this command")
 
     def _reply_internal_error(self, request: ControlRequest) -> None:
@@ -120,8 +122,8 @@ class Control:
         )
         self._reply(request.id, Reply.error("ERR internal error, see the node's log"))
 
-    def _reply(self, request_id: int, reply: "ReplyValue | Silence") -> None:
-        if isinstance(reply, Silence):
+    def _reply(self, request_id: int, reply: "ReplyValue | NoReply") -> None:
+        if isinstance(reply, NoReply):
             return
         try:
             self._engine.reply(request_id, reply)
@@ -129,12 +131,12 @@ class Control:
             log.error("cannot send a reply: %s", exc)
 
 
-def to_reply(answer: Answer) -> "ReplyValue | Silence":
-    """Convert a handler's result to an engine reply value. `Silence` is returned unchanged."""
-    match answer:
-        case Simple(text):
+def to_reply(result: CommandReply) -> "ReplyValue | NoReply":
+    """Convert a handler's result to an engine reply value. `NoReply` is returned unchanged."""
+    match result:
+        case SimpleString(text):
             return Reply.simple(text)
-        case Verbatim(text):
+        case VerbatimString(text):
             return Reply.verbatim(text)
         case _:
-            return cast("ReplyValue | Silence", answer)
+            return cast("ReplyValue | NoReply", result)

@@ -5,11 +5,11 @@ from typing import TypeAlias
 
 import attrs
 
-from pycluster.node.answers import Answer
+from pycluster.node.answers import CommandReply
 
 
 @attrs.frozen(kw_only=True)
-class Call:
+class CommandCall:
     """A command invocation: the arguments after the name and any subcommand, and the local address it arrived
     on.
 
@@ -20,10 +20,10 @@ class Call:
     local_address: str = ""
 
 
-Handler: TypeAlias = Callable[[Call], Answer | Awaitable[Answer]]
+Handler: TypeAlias = Callable[[CommandCall], CommandReply | Awaitable[CommandReply]]
 """Returns the reply to a call, or an awaitable if it must wait. A raised `CommandError` becomes an error
 reply.
 """
 
-Table: TypeAlias = Mapping[str, Handler]
+HandlerTable: TypeAlias = Mapping[str, Handler]
 """Handlers by upper-case command name. The key of a subcommand is ``NAME SUBCOMMAND``."""

@@ -3,26 +3,26 @@
 from collections.abc import Mapping
 from pathlib import Path
 
-from pycluster.node.answers import OK, Answer, CommandError
-from pycluster.node.commands.handling import Call, Table
+from pycluster.node.answers import OK, CommandError, CommandReply
+from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.supervisor_request import RefusedError, ask
 
-BUS_PORT_ABOVE = 10_000
+BUS_PORT_OFFSET = 10_000
 """The default offset from a node's client port to its bus port."""
 
 
-class Meeting:
+class MeetCommand:
     """Handles ``CLUSTER MEET`` by sending a request to the supervisor's socket in the cluster directory."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
 
-    def table(self) -> Table:
+    def table(self) -> HandlerTable:
         """Return the handlers by command name."""
         return {"CLUSTER MEET": self.meet}
 
-    async def meet(self, call: Call) -> Answer:
+    async def meet(self, call: CommandCall) -> CommandReply:
         """``CLUSTER MEET ip port [cluster-bus-port]``. The reply is sent once this node has joined that
         cluster.
         """
@@ -31,18 +31,18 @@ class Meeting:
             raise CommandError("ERR wrong number of arguments for 'cluster|meet' command")
         if not port.isdecimal():
             raise CommandError(f"ERR Invalid base port specified: {port}")
-        bus_port = rest[0] if rest else str(int(port) + BUS_PORT_ABOVE)
+        bus_port = rest[0] if rest else str(int(port) + BUS_PORT_OFFSET)
         if not bus_port.isdecimal():
             raise CommandError(f"ERR Invalid bus port specified: {bus_port}")
         if not (0 < int(port) <= PORT_MAX and 0 < int(bus_port) <= PORT_MAX):
             raise CommandError(f"ERR Invalid node address specified: {host}:{port}")
         request = {"t": "Meet", "host": host, "bus_port": int(bus_port)}
-        if problem := await ask_supervisor(self._directory, request):
+        if problem := await request_from_supervisor(self._directory, request):
             raise CommandError(f"ERR {problem}")
         return OK
 
 
-async def ask_supervisor(directory: Path, request: Mapping[str, object]) -> str:
+async def request_from_supervisor(directory: Path, request: Mapping[str, object]) -> str:
     """Send a request to the cluster's supervisor. Return an error message, or an empty string on success."""
     try:
         await ask(directory, request)

@@ -8,10 +8,10 @@ from typing import Protocol
 import trio
 
 from pycluster.cluster.view import NodeId, Role, ShardId
-from pycluster.node.answers import OK, Answer, CommandError, Simple
-from pycluster.node.commands.cluster import Standing, named
-from pycluster.node.commands.handling import Call, Table
-from pycluster.node.commands.slot_arguments import read_integer
+from pycluster.node.answers import OK, CommandError, CommandReply, SimpleString
+from pycluster.node.commands.cluster import ClusterState, node_from_argument
+from pycluster.node.commands.handling import CommandCall, HandlerTable
+from pycluster.node.commands.slot_arguments import parse_integer
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -25,10 +25,10 @@ class Membership(Protocol):
     async def move(self, shard_id: ShardId) -> str:
         """Move this replica to another shard."""
 
-    async def begin_shard(self, shard_id: ShardId) -> str:
+    async def create_shard(self, shard_id: ShardId) -> str:
         """Make this replica the primary of a new shard without slots."""
 
-    async def give_shard_up(self, shard_id: ShardId) -> str:
+    async def demote_into_shard(self, shard_id: ShardId) -> str:
         """Make this empty primary a replica in another shard."""
 
     async def forget(self, node_id: NodeId) -> str:
@@ -39,32 +39,32 @@ class MemberCommands:
     """Handlers that change the membership of this node or other nodes.
 
     Args:
-        standing: Returns the node's current cluster state.
+        cluster_state: Returns the node's current cluster state.
         keys_count: Returns the node's number of keys.
         membership: Sends requests to the bus.
-        end: Shuts the node down and discards its data, once it is no longer a member.
+        shut_down: Shuts the node down and discards its data, once it is no longer a member.
     """
 
     def __init__(
         self,
-        standing: Callable[[], Standing],
+        cluster_state: Callable[[], ClusterState],
         keys_count: Callable[[], int],
         membership: Membership,
-        end: Callable[[], Awaitable[str]],
+        shut_down: Callable[[], Awaitable[str]],
     ) -> None:
-        self._standing = standing
+        self._cluster_state = cluster_state
         self._keys_count = keys_count
         self._membership = membership
-        self._end = end
+        self._shut_down = shut_down
         self._has_been_reset = trio.Event()
 
     async def run(self) -> None:
         """Wait for ``CLUSTER RESET``, then shut the node down."""
         await self._has_been_reset.wait()
-        if problem := await self._end():
+        if problem := await self._shut_down():
             log.warning("this node has left the cluster but is still running: %s", problem)
 
-    def table(self) -> Table:
+    def table(self) -> HandlerTable:
         """Return the handlers by command name."""
         return {
             "CLUSTER BUMPEPOCH": self.bump_epoch,
@@ -75,14 +75,14 @@ class MemberCommands:
             "CLUSTER SET-CONFIG-EPOCH": self.set_config_epoch,
         }
 
-    async def replicate(self, call: Call) -> Answer:
+    async def replicate(self, call: CommandCall) -> CommandReply:
         """``CLUSTER REPLICATE <node-id | NO ONE>``: replicate the given primary, or stop replicating."""
-        me = self._standing().replies.me
+        me = self._cluster_state().replies.me
         if len(call.arguments) > 1:
             if [argument.upper() for argument in call.arguments] != [b"NO", b"ONE"]:
                 raise CommandError("ERR syntax error")
-            return OK if me.role is Role.PRIMARY else _done(await self._begin_shard())
-        primary = named(self._standing().replies.view, call)
+            return OK if me.role is Role.PRIMARY else _ok_or_raise(await self._create_shard())
+        primary = node_from_argument(self._cluster_state().replies.view, call)
         if primary.node_id == me.node_id:
             raise CommandError("ERR Can't replicate myself")
         if primary.role is not Role.PRIMARY:
@@ -90,18 +90,18 @@ class MemberCommands:
         if primary.shard_id == me.shard_id:
             return OK
         if me.role is Role.REPLICA:
-            return _done(await self._membership.move(primary.shard_id))
+            return _ok_or_raise(await self._membership.move(primary.shard_id))
         if me.slots or self._keys_count():
             raise CommandError("ERR To set a master the node must be empty and without assigned slots.")
-        return _done(await self._membership.give_shard_up(primary.shard_id))
+        return _ok_or_raise(await self._membership.demote_into_shard(primary.shard_id))
 
-    async def _begin_shard(self) -> str:
-        return await self._membership.begin_shard(clock.new_node_id())
+    async def _create_shard(self) -> str:
+        return await self._membership.create_shard(clock.new_node_id())
 
-    async def forget(self, call: Call) -> Answer:
+    async def forget(self, call: CommandCall) -> CommandReply:
         """``CLUSTER FORGET node-id``: remove a node without slots. This takes effect on all nodes at once."""
         node_id = call.arguments[0].decode("utf-8", "replace")
-        replies = self._standing().replies
+        replies = self._cluster_state().replies
         primary = replies.view.primary_of(replies.me)
         if node_id == replies.me.node_id:
             raise CommandError("ERR I tried hard but I can't forget myself...")
@@ -109,48 +109,48 @@ class MemberCommands:
             raise CommandError("ERR Can't forget my master!")
         if not re.fullmatch("[0-9a-f]{40}", node_id):
             raise CommandError(f"ERR Unknown node {node_id}")
-        return _done(await self._membership.forget(node_id))
+        return _ok_or_raise(await self._membership.forget(node_id))
 
-    async def reset(self, call: Call) -> Answer:
+    async def reset(self, call: CommandCall) -> CommandReply:
         """``CLUSTER RESET [HARD | SOFT]``: leave the cluster and exit."""
         if [argument.upper() for argument in call.arguments] not in ([], [b"HARD"], [b"SOFT"]):
             raise CommandError("ERR syntax error")
-        standing = self._standing()
-        me = standing.replies.me
-        if not standing.has_left:
+        cluster_state = self._cluster_state()
+        me = cluster_state.replies.me
+        if not cluster_state.has_left:
             if me.role is Role.PRIMARY and self._keys_count():
                 raise CommandError("ERR CLUSTER RESET can't be called with master nodes containing keys")
-            _done(await self._membership.forget(me.node_id))
+            _ok_or_raise(await self._membership.forget(me.node_id))
         self._has_been_reset.set()
         return OK
 
-    def set_config_epoch(self, call: Call) -> Answer:
+    def set_config_epoch(self, call: CommandCall) -> CommandReply:
         """``CLUSTER SET-CONFIG-EPOCH``: always rejected, because epochs come from the cluster map."""
-        epoch = read_integer(call.arguments[0])
+        epoch = parse_integer(call.arguments[0])
         if epoch is None:
             raise CommandError("ERR value is not an integer or out of range")
         if epoch < 0:
             raise CommandError(f"ERR Invalid config epoch specified: {epoch}")
-        if len(self._standing().replies.view.nodes) > 1:
+        if len(self._cluster_state().replies.view.nodes) > 1:
             raise CommandError(
                 "ERR The user can assign a config epoch only when the node does not know any other node."
             )
         raise CommandError("ERR Node config epoch is already non-zero")
 
-    def bump_epoch(self, _call: Call) -> Answer:
+    def bump_epoch(self, _call: CommandCall) -> CommandReply:
         """``CLUSTER BUMPEPOCH``: a no-op, because every change of primary already gets a unique epoch."""
-        replies = self._standing().replies
+        replies = self._cluster_state().replies
         primary = replies.view.primary_of(replies.me)
-        return Simple(f"STILL {0 if primary is None else primary.config_epoch}")
+        return SimpleString(f"STILL {0 if primary is None else primary.config_epoch}")
 
-    def save_config(self, _call: Call) -> Answer:
+    def save_config(self, _call: CommandCall) -> CommandReply:
         """``CLUSTER SAVECONFIG``: a no-op, because the bus persists every change before publishing it to
         nodes.
         """
         return OK
 
 
-def _done(problem: str) -> Answer:
+def _ok_or_raise(problem: str) -> CommandReply:
     if problem:
         raise CommandError(f"ERR {problem}")
     return OK

@@ -14,10 +14,10 @@ from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.messages.requests import TransferProgress
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import NodeId, Role
-from pycluster.node.answers import OK, Answer, CommandError
-from pycluster.node.commands.cluster import Standing
-from pycluster.node.commands.handling import Call, Table
-from pycluster.node.commands.slot_arguments import read_migrations
+from pycluster.node.answers import OK, CommandError, CommandReply
+from pycluster.node.commands.cluster import ClusterState
+from pycluster.node.commands.handling import CommandCall, HandlerTable
+from pycluster.node.commands.slot_arguments import parse_migrations
 from pycluster.runtime import clock
 
 JOBS_MAX = 1_000
@@ -28,7 +28,7 @@ TransferSlots = Callable[[tuple[Transfer, ...], Callable[[TransferProgress], Non
 
 
 @attrs.define(kw_only=True, eq=False)
-class Job:
+class MigrationJob:
     """One slot migration. ``state`` uses Valkey's state names, and ``message`` holds the error if it
     failed.
     """
@@ -45,16 +45,16 @@ class Job:
     scope: trio.CancelScope = attrs.field(factory=trio.CancelScope)
 
     @property
-    def is_over(self) -> bool:
+    def is_finished(self) -> bool:
         """Whether the migration has succeeded, failed or been cancelled."""
         return self.state in ("success", "failed", "cancelled")
 
-    def change(self, state: str, message: str = "") -> None:
+    def set_state(self, state: str, message: str = "") -> None:
         """Set the state and, if it changed, the update time."""
         if (state, message) != (self.state, self.message):
             self.state, self.message, self.updated_s = state, message, clock.unix_ms() // 1_000
 
-    def shown(self) -> dict[str, str | int]:
+    def to_reply(self) -> dict[str, str | int]:
         """Return this job's entry in the GETSLOTMIGRATIONS reply."""
         return {
             "name": self.name,
@@ -75,13 +75,13 @@ class Job:
 class MigrationCommands:
     """Handles the slot migration commands, and runs the migrations while :meth:`run` is running."""
 
-    def __init__(self, standing: Callable[[], Standing], transfer: TransferSlots) -> None:
-        self._standing = standing
+    def __init__(self, cluster_state: Callable[[], ClusterState], transfer: TransferSlots) -> None:
+        self._cluster_state = cluster_state
         self._transfer = transfer
-        self._jobs: deque[Job] = deque()
+        self._jobs: deque[MigrationJob] = deque()
         self._tasks: trio.Nursery | None = None
 
-    def table(self) -> Table:
+    def table(self) -> HandlerTable:
         """Return the handlers by command name."""
         return {
             "CLUSTER MIGRATESLOTS": self.migrate_slots,
@@ -94,27 +94,29 @@ class MigrationCommands:
         async with trio.open_nursery() as self._tasks:
             await trio.sleep_forever()
 
-    def migrate_slots(self, call: Call) -> Answer:
+    def migrate_slots(self, call: CommandCall) -> CommandReply:
         """``CLUSTER MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE node-id [SLOTSRANGE ...]``"""
-        replies = self._standing().replies
+        replies = self._cluster_state().replies
         me = replies.me
         if me.role is not Role.PRIMARY:
             raise CommandError("ERR Slot migration can only be used on primary nodes.")
-        for is_import, words in ((True, "imported"), (False, "migrated")):
+        for is_import, verb in ((True, "imported"), (False, "migrated")):
             if any(each.is_import is is_import for each in me.open_slots):
-                raise CommandError(f"ERR Slots are being manually {words}")
-        wanted = read_migrations(call.arguments, replies.view, me)
-        under_way = {slot for job in self._jobs if not job.is_over for slots in job.slots for slot in slots}
-        for migration in wanted:
+                raise CommandError(f"ERR Slots are being manually {verb}")
+        requested = parse_migrations(call.arguments, replies.view, me)
+        in_progress = {
+            slot for job in self._jobs if not job.is_finished for slots in job.slots for slot in slots
+        }
+        for migration in requested:
             for slot in (slot for slots in migration.slots for slot in slots):
-                if slot in under_way:
+                if slot in in_progress:
                     raise CommandError(f"ERR I am already migrating slot {slot}.")
-        self._forget_old(len(wanted))
-        if self._tasks is None or len(self._jobs) + len(wanted) > JOBS_MAX:
+        self._prune_finished(len(requested))
+        if self._tasks is None or len(self._jobs) + len(requested) > JOBS_MAX:
             raise CommandError("ERR too many slot migrations are in progress")
         now_s = clock.unix_ms() // 1_000
-        for migration in wanted:
-            job = Job(
+        for migration in requested:
+            job = MigrationJob(
                 name=clock.new_node_id(),
                 slots=migration.slots,
                 source=me.node_id,
@@ -126,34 +128,34 @@ class MigrationCommands:
                 updated_s=now_s,
             )
             self._jobs.appendleft(job)
-            self._tasks.start_soon(self._carry_out, job)
+            self._tasks.start_soon(self._run_job, job)
         return OK
 
-    def migrations(self, _call: Call) -> Answer:
+    def migrations(self, _call: CommandCall) -> CommandReply:
         """``CLUSTER GETSLOTMIGRATIONS``: list migrations, newest first."""
-        return [job.shown() for job in self._jobs]
+        return [job.to_reply() for job in self._jobs]
 
-    def cancel(self, _call: Call) -> Answer:
+    def cancel(self, _call: CommandCall) -> CommandReply:
         """``CLUSTER CANCELSLOTMIGRATIONS``"""
-        under_way = [job for job in self._jobs if not job.is_over]
-        if not under_way:
+        in_progress = [job for job in self._jobs if not job.is_finished]
+        if not in_progress:
             raise CommandError("ERR No migrations ongoing")
-        for job in under_way:
+        for job in in_progress:
             job.scope.cancel()
-            job.change("cancelled")
+            job.set_state("cancelled")
         return OK
 
-    async def _carry_out(self, job: Job) -> None:
-        def note(progress: TransferProgress) -> None:
+    async def _run_job(self, job: MigrationJob) -> None:
+        def on_progress(progress: TransferProgress) -> None:
             (state,) = progress.states
-            if not job.is_over and state.keys_total:
-                job.change("snapshotting" if state.keys_sent < state.keys_total else "replicating")
+            if not job.is_finished and state.keys_total:
+                job.set_state("snapshotting" if state.keys_sent < state.keys_total else "replicating")
 
         with job.scope:
-            problem = await self._transfer((job.transfer,), note)
-            job.change("failed" if problem else "success", problem)
+            problem = await self._transfer((job.transfer,), on_progress)
+            job.set_state("failed" if problem else "success", problem)
 
-    def _forget_old(self, room: int) -> None:
-        """Drop the oldest finished migrations until `room` new ones fit."""
-        while self._jobs and self._jobs[-1].is_over and len(self._jobs) + room > JOBS_MAX:
+    def _prune_finished(self, needed_count: int) -> None:
+        """Drop the oldest finished migrations until `needed_count` new ones fit."""
+        while self._jobs and self._jobs[-1].is_finished and len(self._jobs) + needed_count > JOBS_MAX:
             self._jobs.pop()

@@ -4,8 +4,8 @@ import re
 
 import attrs
 
-from pycluster.node.answers import OK, Answer, CommandError, Simple
-from pycluster.node.commands.handling import Call, Table
+from pycluster.node.answers import OK, CommandError, CommandReply, SimpleString
+from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.replication.failover import Failover, FailoverRequest
 from pycluster.node.replication.replication import PrimaryAddress, PrimaryLink
 from pycluster.runtime.bind import PORT_MAX
@@ -20,11 +20,11 @@ class ReplicationCommands:
         self._link = link
         self._failover = failover
 
-    def table(self) -> Table:
+    def table(self) -> HandlerTable:
         """Return the handlers by command name."""
         return {"REPLICAOF": self.replicaof, "SLAVEOF": self.replicaof, "FAILOVER": self.failover}
 
-    def replicaof(self, call: Call) -> Answer:
+    def replicaof(self, call: CommandCall) -> CommandReply:
         """``REPLICAOF host port | NO ONE``. Replies immediately, whether or not the primary is reachable."""
         if self._link is None:
             raise CommandError("ERR REPLICAOF not allowed in cluster mode.")
@@ -32,14 +32,14 @@ class ReplicationCommands:
             raise CommandError("ERR REPLICAOF not allowed while failing over.")
         primary = parse_address(call)
         if primary is None:
-            self._link.lead()
+            self._link.become_primary()
             return OK
-        if primary == self._link.primary and not self._link.stands_still:
-            return Simple("OK Already connected to specified master")
-        self._link.follow(primary, anew=True)
+        if primary == self._link.primary and not self._link.is_stopped:
+            return SimpleString("OK Already connected to specified master")
+        self._link.replicate_from(primary, retry_if_stopped=True)
         return OK
 
-    def failover(self, call: Call) -> Answer:
+    def failover(self, call: CommandCall) -> CommandReply:
         """``FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]``. Replies once the failover has
         started.
         """
@@ -48,11 +48,11 @@ class ReplicationCommands:
         if [arg.lower() for arg in call.arguments] == [b"abort"]:
             self._failover.abort()
         else:
-            self._failover.begin(_failover_request(list(call.arguments)))
+            self._failover.begin(_parse_failover_request(list(call.arguments)))
         return OK
 
 
-def parse_address(call: Call) -> PrimaryAddress | None:
+def parse_address(call: CommandCall) -> PrimaryAddress | None:
     """Parse the REPLICAOF address, or return None for ``NO ONE``. Raises `CommandError` if it is invalid."""
     host, port = call.arguments
     if (host.lower(), port.lower()) == (b"no", b"one"):
@@ -62,17 +62,17 @@ def parse_address(call: Call) -> PrimaryAddress | None:
     return PrimaryAddress(host.decode("utf-8", "surrogateescape"), int(port))
 
 
-def _failover_request(args: list[bytes]) -> FailoverRequest:
+def _parse_failover_request(args: list[bytes]) -> FailoverRequest:
     request = FailoverRequest()
     while args:
         match args.pop(0).lower():
             case b"timeout" if args and request.timeout_ms is None:
-                timeout_ms = _integer(args.pop(0))
+                timeout_ms = _parse_integer(args.pop(0))
                 if timeout_ms <= 0:
                     raise CommandError("ERR FAILOVER timeout must be greater than 0")
                 request = attrs.evolve(request, timeout_ms=timeout_ms)
             case b"to" if len(args) > 1 and request.target is None:
-                host, port = args.pop(0).decode("utf-8", "surrogateescape"), _integer(args.pop(0))
+                host, port = args.pop(0).decode("utf-8", "surrogateescape"), _parse_integer(args.pop(0))
                 request = attrs.evolve(request, target=PrimaryAddress(host, port))
             case b"force" if not request.force:
                 request = attrs.evolve(request, force=True)
@@ -81,7 +81,7 @@ def _failover_request(args: list[bytes]) -> FailoverRequest:
     return request
 
 
-def _integer(arg: bytes) -> int:
+def _parse_integer(arg: bytes) -> int:
     if not _NUMBER.fullmatch(arg) or not -(2**63) <= int(arg) < 2**63:
         raise CommandError("ERR value is not an integer or out of range")
     return int(arg)

@@ -11,13 +11,13 @@ from typing import Protocol
 from pycluster.cluster.charter.voters import desired_voter_count
 from pycluster.cluster.topology import NO_VIEW_YET, advertised_ip, advertised_port
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, Health, NodeRecord, Role
-from pycluster.node.answers import Answer, CommandError, Plain, Simple
-from pycluster.node.commands.cluster import Standing
-from pycluster.node.commands.handling import Call, Table
+from pycluster.node.answers import CommandError, CommandReply, PlainValue, SimpleString
+from pycluster.node.commands.cluster import ClusterState
+from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.runtime.text import words_of
 
 NAMES_SETTING = "sentinel-master-names"
-_UNSEEN = {
+_IDLE_LINK_FIELDS = {
     "link-pending-commands": "0",
     "link-refcount": "1",
     "last-ping-sent": "0",
@@ -39,11 +39,11 @@ class Settings(Protocol):
 class SentinelCommands:
     """Handlers that reply from the node's current view of the cluster."""
 
-    def __init__(self, standing: Callable[[], Standing], settings: Settings) -> None:
-        self._standing = standing
+    def __init__(self, cluster_state: Callable[[], ClusterState], settings: Settings) -> None:
+        self._cluster_state = cluster_state
         self._settings = settings
 
-    def table(self) -> Table:
+    def table(self) -> HandlerTable:
         """Return the handlers by command name."""
         return {
             "SENTINEL MASTERS": self.masters,
@@ -59,31 +59,31 @@ class SentinelCommands:
             "SENTINEL CKQUORUM": self.check_quorum,
         }
 
-    def masters(self, call: Call) -> Answer:
+    def masters(self, call: CommandCall) -> CommandReply:
         """``SENTINEL MASTERS``: the primary, once for each configured master name."""
         return [self._primary(name, call) for name in master_names(self._settings)]
 
-    def master(self, call: Call) -> Answer:
+    def master(self, call: CommandCall) -> CommandReply:
         """``SENTINEL MASTER name``"""
         return self._primary(call.arguments[0], call)
 
-    def my_id(self, _call: Call) -> Answer:
+    def my_id(self, _call: CommandCall) -> CommandReply:
         """``SENTINEL MYID``: the ID of this node."""
         return self._me.node_id
 
-    def address(self, call: Call) -> Answer:
+    def address(self, call: CommandCall) -> CommandReply:
         """``SENTINEL GET-MASTER-ADDR-BY-NAME name``"""
         me = self._me
         return [_address(me, me, call), str(me.plain_port)]
 
-    def replicas(self, call: Call) -> Answer:
+    def replicas(self, call: CommandCall) -> CommandReply:
         """``SENTINEL REPLICAS name``: the replicas, each with its own node port."""
-        me, standing = self._me, self._standing()
-        offsets = standing.offsets()
-        replicas = [node for node in standing.replies.view.shard(me.shard_id) if not _leads(node)]
+        me, cluster_state = self._me, self._cluster_state()
+        offsets = cluster_state.offsets()
+        replicas = [node for node in cluster_state.replies.view.shard(me.shard_id) if not _is_primary(node)]
         return [self._replica(node, call, offsets.get(node.node_id, 0)) for node in replicas]
 
-    def sentinels(self, call: Call) -> Answer:
+    def sentinels(self, call: CommandCall) -> CommandReply:
         """``SENTINEL SENTINELS name``: the plain port of every other host that has a node of this shard."""
         me = self._me
         return [
@@ -93,26 +93,28 @@ class SentinelCommands:
                 "port": str(node.plain_port),
                 "runid": node.node_id,
                 "flags": _flags(node, "sentinel"),
-                **_UNSEEN,
+                **_IDLE_LINK_FIELDS,
                 "down-after-milliseconds": self._node_timeout_ms,
                 "last-hello-message": "0",
                 "voted-leader": "?",
                 "voted-leader-epoch": "0",
             }
-            for node in _on_other_hosts(self._view, me)
+            for node in _one_node_per_other_host(self._view, me)
         ]
 
-    def check_quorum(self, _call: Call) -> Answer:
+    def check_quorum(self, _call: CommandCall) -> CommandReply:
         """``SENTINEL CKQUORUM name``. The engine rejects it earlier if this host cannot reach a majority of
         voters.
         """
-        usable = 1 + sum(node.health is Health.ONLINE for node in _on_other_hosts(self._view, self._me))
-        return Simple(f"OK {usable} usable Sentinels. Quorum and failover authorization can be reached")
+        usable = 1 + sum(
+            node.health is Health.ONLINE for node in _one_node_per_other_host(self._view, self._me)
+        )
+        return SimpleString(f"OK {usable} usable Sentinels. Quorum and failover authorization can be reached")
 
-    def _primary(self, name: str | bytes, call: Call) -> Plain:
+    def _primary(self, name: str | bytes, call: CommandCall) -> PlainValue:
         me, view = self._me, self._view
-        primary = next(filter(_leads, view.shard(me.shard_id)), None)
-        others = len(_on_other_hosts(view, me))
+        primary = next(filter(_is_primary, view.shard(me.shard_id)), None)
+        other_hosts_count = len(_one_node_per_other_host(view, me))
         replicas = str(len(view.shard(me.shard_id)) - (primary is not None))
         return {
             "name": name,
@@ -120,20 +122,20 @@ class SentinelCommands:
             "port": str(me.plain_port),
             "runid": "" if primary is None else primary.run_id or "",
             "flags": "s_down,o_down,master" if primary is None else _flags(primary, "master"),
-            **_UNSEEN,
+            **_IDLE_LINK_FIELDS,
             "down-after-milliseconds": self._node_timeout_ms,
             "info-refresh": "0",
             "role-reported": "master",
             "role-reported-time": "0",
             "config-epoch": str(0 if primary is None else primary.config_epoch),
             "num-slaves": replicas,
-            "num-other-sentinels": str(others),
-            "quorum": str(desired_voter_count(1 + others) // 2 + 1),
+            "num-other-sentinels": str(other_hosts_count),
+            "quorum": str(desired_voter_count(1 + other_hosts_count) // 2 + 1),
             "failover-timeout": self._node_timeout_ms,
             "parallel-syncs": replicas,
         }
 
-    def _replica(self, node: NodeRecord, call: Call, offset: int) -> Plain:
+    def _replica(self, node: NodeRecord, call: CommandCall, offset: int) -> PlainValue:
         # Report only in-sync replicas as ready: a new replica is empty, so every read from it would miss.
         me, is_linked = self._me, node.health is Health.ONLINE and node.is_in_sync
         ip, port = _address(node, me, call), str(advertised_port(node))
@@ -143,7 +145,7 @@ class SentinelCommands:
             "port": port,
             "runid": node.run_id or "",
             "flags": _flags(node, "slave", is_ready=node.is_in_sync),
-            **_UNSEEN,
+            **_IDLE_LINK_FIELDS,
             "down-after-milliseconds": self._node_timeout_ms,
             "info-refresh": "0",
             "role-reported": "slave",
@@ -159,15 +161,15 @@ class SentinelCommands:
 
     @property
     def _view(self) -> ClusterView:
-        return self._standing().replies.view
+        return self._cluster_state().replies.view
 
     @property
     def _me(self) -> NodeRecord:
         """This node's record. Raises `CommandError` while its shard is unknown."""
-        standing = self._standing()
-        if not standing.heard or standing.has_left:
+        cluster_state = self._cluster_state()
+        if not cluster_state.has_view or cluster_state.has_left:
             raise CommandError(f"CLUSTERDOWN {NO_VIEW_YET}")
-        return standing.replies.me
+        return cluster_state.replies.me
 
     @property
     def _node_timeout_ms(self) -> str:
@@ -185,29 +187,29 @@ def known_address(node: NodeRecord) -> str:
     return advertised_ip(node) or ("" if node.bus_host in WILDCARD_HOSTS else node.bus_host)
 
 
-def _address(node: NodeRecord, me: NodeRecord, call: Call) -> str:
+def _address(node: NodeRecord, me: NodeRecord, call: CommandCall) -> str:
     """Return a node's address for this client. For a local node, this is the address that the client
     connected to.
     """
     # A Unix socket connection has no IP address, but its client is on this host.
-    here = call.local_address or advertised_ip(me) or ("::1" if me.host == "::" else "127.0.0.1")
+    local_address = call.local_address or advertised_ip(me) or ("::1" if me.host == "::" else "127.0.0.1")
     if _host(node) == _host(me):
-        return node.announced.ip or here
-    return known_address(node) or here
+        return node.announced.ip or local_address
+    return known_address(node) or local_address
 
 
 def _host(node: NodeRecord) -> tuple[str, int]:
     return node.bus_host, node.bus_port
 
 
-def _on_other_hosts(view: ClusterView, me: NodeRecord) -> list[NodeRecord]:
+def _one_node_per_other_host(view: ClusterView, me: NodeRecord) -> list[NodeRecord]:
     """Return one node of the shard from each other host that has any."""
     # Online nodes sort last and win, so a host is reported down only if all of its nodes are.
     nodes = sorted(view.shard(me.shard_id), key=lambda node: node.health is Health.ONLINE)
     return [node for host, node in {_host(node): node for node in nodes}.items() if host != _host(me)]
 
 
-def _leads(node: NodeRecord) -> bool:
+def _is_primary(node: NodeRecord) -> bool:
     return node.role is Role.PRIMARY
 
 

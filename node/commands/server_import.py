@@ -5,8 +5,8 @@ During the import, clients can read as from any replica, and the node's own repl
 
 from typing import Protocol
 
-from pycluster.node.answers import OK, Answer, CommandError
-from pycluster.node.commands.handling import Call, Table
+from pycluster.node.answers import OK, CommandError, CommandReply
+from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.commands.replication import parse_address
 from pycluster.node.replication.replication import PrimaryAddress
 
@@ -14,17 +14,17 @@ from pycluster.node.replication.replication import PrimaryAddress
 class Link(Protocol):
     """The node's replication link. See ``PrimaryLink``."""
 
-    def follow(self, primary: PrimaryAddress) -> None:
+    def replicate_from(self, primary: PrimaryAddress) -> None:
         """Replicate from `primary`."""
 
-    def lead(self) -> None:
+    def become_primary(self) -> None:
         """Stop replicating and act as a primary."""
 
     def stand_by(self) -> None:
         """Stop replicating and wait until a primary is known."""
 
 
-class OwnersLink:
+class ImportCapableLink:
     """Sets the replication link according to the cluster map, but lets a primary import from an external
     server.
     """
@@ -32,35 +32,35 @@ class OwnersLink:
     def __init__(self, link: Link) -> None:
         self._link = link
         self._is_primary = False
-        self._source: PrimaryAddress | None = None
+        self._import_source: PrimaryAddress | None = None
 
-    def lead(self) -> None:
+    def become_primary(self) -> None:
         """Act as the shard's primary. An import in progress continues."""
         self._is_primary = True
-        if self._source is None:
-            self._link.lead()
+        if self._import_source is None:
+            self._link.become_primary()
 
-    def follow(self, primary: PrimaryAddress) -> None:
+    def replicate_from(self, primary: PrimaryAddress) -> None:
         """Replicate from the shard's primary, cancelling any import in progress."""
-        self._is_primary, self._source = False, None
-        self._link.follow(primary)
+        self._is_primary, self._import_source = False, None
+        self._link.replicate_from(primary)
 
     def stand_by(self) -> None:
         """Wait until the shard's primary is known."""
-        self._is_primary, self._source = False, None
+        self._is_primary, self._import_source = False, None
         self._link.stand_by()
 
-    def table(self) -> Table:
+    def table(self) -> HandlerTable:
         """Return the handlers by command name."""
         return {"REPLICAOF": self.replicaof, "SLAVEOF": self.replicaof}
 
-    def replicaof(self, call: Call) -> Answer:
+    def replicaof(self, call: CommandCall) -> CommandReply:
         """``REPLICAOF host port`` starts importing a server's data, and ``REPLICAOF NO ONE`` stops it."""
         if not self._is_primary:
             raise CommandError("ERR REPLICAOF not allowed in cluster mode.")
-        self._source = parse_address(call)
-        if self._source is None:
-            self._link.lead()
+        self._import_source = parse_address(call)
+        if self._import_source is None:
+            self._link.become_primary()
         else:
-            self._link.follow(self._source)
+            self._link.replicate_from(self._import_source)
         return OK

@@ -13,54 +13,57 @@ from pycluster.node.answers import CommandError
 _INTEGER = re.compile(rb"-?[1-9][0-9]{0,18}|0")
 
 
-def read_integer(argument: bytes) -> int | None:
+def parse_integer(argument: bytes) -> int | None:
     """Parse a signed 64-bit integer, or return None if the argument is not one."""
     number = int(argument) if _INTEGER.fullmatch(argument) else None
     return number if number is not None and -(2**63) <= number < 2**63 else None
 
 
-def read_slot(argument: bytes) -> int:
+def parse_slot(argument: bytes) -> int:
     """Parse a slot number. Raises `CommandError` if it is invalid."""
-    slot = read_integer(argument)
+    slot = parse_integer(argument)
     if slot is None or not 0 <= slot < SLOT_COUNT:
         raise CommandError("ERR Invalid or out of range slot")
     return slot
 
 
-def read_range(
-    first: bytes, last: bytes, *, complaint: str = "start slot number {} is greater than end slot number {}"
+def parse_range(
+    first: bytes,
+    last: bytes,
+    *,
+    error_template: str = "start slot number {} is greater than end slot number {}",
 ) -> range:
-    """Parse a slot range. Raises `CommandError`, with the ``complaint`` template if the range is reversed."""
-    start, end = read_slot(first), read_slot(last)
+    """Parse a slot range. Raises `CommandError`, with the ``error_template`` template if the range is reversed."""
+    start, end = parse_slot(first), parse_slot(last)
     if start > end:
-        raise CommandError(f"ERR {complaint.format(start, end)}")
+        raise CommandError(f"ERR {error_template.format(start, end)}")
     return range(start, end + 1)
 
 
-def slots_to_change(view: ClusterView, wanted: Iterable[int], *, are_owned: bool) -> tuple[SlotRange, ...]:
+def slots_to_change(view: ClusterView, requested: Iterable[int], *, are_owned: bool) -> tuple[SlotRange, ...]:
     """Validate and compress the slots that a command names.
 
     Raises `CommandError` unless all are assigned (if `are_owned`) or all are unassigned.
     """
     owned = {slot for owner in view.slot_owners for slots in owner.slots for slot in slots}
-    named: set[int] = set()
-    for slot in wanted:
+    seen: set[int] = set()
+    for slot in requested:
         if (slot in owned) is not are_owned:
             raise CommandError(f"ERR Slot {slot} is already {'unassigned' if are_owned else 'busy'}")
-        if slot in named:
+        if slot in seen:
             raise CommandError(f"ERR Slot {slot} specified multiple times")
-        named.add(slot)
-    return compress(named)
+        seen.add(slot)
+    return compress(seen)
 
 
-def primary_named(view: ClusterView, argument: bytes, *, unknown: str) -> NodeRecord:
-    """Return the primary with this node id. Raises `CommandError`, prefixed with ``unknown`` for an unknown
+def primary_by_id(view: ClusterView, argument: bytes, *, unknown_prefix: str) -> NodeRecord:
+    """Return the primary with this node id. Raises `CommandError`, prefixed with ``unknown_prefix`` for an unknown
     id.
     """
     text = argument.decode("utf-8", "replace")
     record = view.get(text)
     if record is None:
-        raise CommandError(f"ERR {unknown} {text}")
+        raise CommandError(f"ERR {unknown_prefix} {text}")
     if record.role is not Role.PRIMARY:
         raise CommandError("ERR Target node is not a master")
     return record
@@ -74,7 +77,7 @@ class Migration:
     target: NodeRecord
 
 
-def read_migrations(arguments: Sequence[bytes], view: ClusterView, me: NodeRecord) -> list[Migration]:
+def parse_migrations(arguments: Sequence[bytes], view: ClusterView, me: NodeRecord) -> list[Migration]:
     """Parse one or more ``SLOTSRANGE first last [first last ...] NODE
     node-id`` clauses. Raises `CommandError`.
     """
@@ -101,27 +104,27 @@ def _take_ranges(rest: list[bytes], view: ClusterView) -> list[range]:
     """Consume the leading slot ranges from `rest`. All of their slots must belong to one primary."""
     owners = {slot: owner for owner in view.slot_owners for slots in owner.slots for slot in slots}
     ranges: list[range] = []
-    while rest and read_integer(rest[0]) is not None:
+    while rest and parse_integer(rest[0]) is not None:
         if len(rest) == 1:
-            read_slot(rest[0])
+            parse_slot(rest[0])
             raise CommandError("ERR No end slot for final slot range")
-        taken = read_range(
+        slot_range = parse_range(
             rest.pop(0),
             rest.pop(0),
-            complaint="Start slot number {} is greater than end slot number {}.",
+            error_template="Start slot number {} is greater than end slot number {}.",
         )
-        for slot in taken:
+        for slot in slot_range:
             if slot not in owners:
                 raise CommandError(f"ERR Slot {slot} has no node served.")
-            if owners[slot] is not owners[(ranges or [taken])[0].start]:
+            if owners[slot] is not owners[(ranges or [slot_range])[0].start]:
                 raise CommandError("ERR Requested slots span multiple shards")
-        for before in ranges:
-            if taken.start < before.stop and before.start < taken.stop:
+        for previous in ranges:
+            if slot_range.start < previous.stop and previous.start < slot_range.stop:
                 raise CommandError(
-                    f"ERR Slot range {taken.start}-{taken[-1]} overlaps with previous range "
-                    f"{before.start}-{before[-1]}."
+                    f"ERR Slot range {slot_range.start}-{slot_range[-1]} overlaps with previous range "
+                    f"{previous.start}-{previous[-1]}."
                 )
-        ranges.append(taken)
+        ranges.append(slot_range)
     if not ranges:
         raise CommandError("ERR No slot ranges specified")
     return ranges

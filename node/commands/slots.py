@@ -17,18 +17,18 @@ from pycluster.cluster.charter.slot_changes import AssignSlots, CloseSlots, Open
 from pycluster.cluster.messages.requests import ChangeSlots
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, NodeRecord, OpenSlot, Role
-from pycluster.node.answers import OK, Answer, CommandError
-from pycluster.node.commands.cluster import Standing
-from pycluster.node.commands.handling import Call, Table
+from pycluster.node.answers import OK, CommandError, CommandReply
+from pycluster.node.commands.cluster import ClusterState
+from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.commands.slot_arguments import (
-    primary_named,
-    read_integer,
-    read_range,
-    read_slot,
+    parse_integer,
+    parse_range,
+    parse_slot,
+    primary_by_id,
     slots_to_change,
 )
 
-SETSLOT_MS = 2_000
+SETSLOT_TIMEOUT_MS = 2_000
 """The default timeout of SETSLOT, as in Valkey."""
 
 
@@ -42,19 +42,21 @@ class SlotKeys(Protocol):
         """See ``Engine.dbsize``."""
 
 
-AskForSlots: TypeAlias = Callable[[Callable[[int], ChangeSlots]], Awaitable[str]]
+RequestSlotChange: TypeAlias = Callable[[Callable[[int], ChangeSlots]], Awaitable[str]]
 """Changes the cluster map (see ``BusLink.change_slots``). Returns after this node has applied the change."""
 
 
 class SlotCommands:
     """Handlers that change slot assignments, based on the node's current view."""
 
-    def __init__(self, standing: Callable[[], Standing], keys: SlotKeys, ask: AskForSlots) -> None:
-        self._standing = standing
+    def __init__(
+        self, cluster_state: Callable[[], ClusterState], keys: SlotKeys, request_change: RequestSlotChange
+    ) -> None:
+        self._cluster_state = cluster_state
         self._keys = keys
-        self._ask = ask
+        self._request_change = request_change
 
-    def table(self) -> Table:
+    def table(self) -> HandlerTable:
         """Return the handlers by command name."""
         return {
             "CLUSTER ADDSLOTS": self.add_slots,
@@ -65,53 +67,53 @@ class SlotCommands:
             "CLUSTER SETSLOT": self.set_slot,
         }
 
-    async def add_slots(self, call: Call) -> Answer:
+    async def add_slots(self, call: CommandCall) -> CommandReply:
         """``CLUSTER ADDSLOTS slot [slot ...]``"""
-        return await self._add([read_slot(argument) for argument in call.arguments])
+        return await self._add([parse_slot(argument) for argument in call.arguments])
 
-    async def add_slots_range(self, call: Call) -> Answer:
+    async def add_slots_range(self, call: CommandCall) -> CommandReply:
         """``CLUSTER ADDSLOTSRANGE first last [first last ...]``"""
         return await self._add(_ranges(call, "addslotsrange"))
 
-    async def delete_slots(self, call: Call) -> Answer:
+    async def delete_slots(self, call: CommandCall) -> CommandReply:
         """``CLUSTER DELSLOTS slot [slot ...]``"""
-        return await self._delete([read_slot(argument) for argument in call.arguments])
+        return await self._delete([parse_slot(argument) for argument in call.arguments])
 
-    async def delete_slots_range(self, call: Call) -> Answer:
+    async def delete_slots_range(self, call: CommandCall) -> CommandReply:
         """``CLUSTER DELSLOTSRANGE first last [first last ...]``"""
         return await self._delete(_ranges(call, "delslotsrange"))
 
-    async def flush_slots(self, _call: Call) -> Answer:
+    async def flush_slots(self, _call: CommandCall) -> CommandReply:
         """``CLUSTER FLUSHSLOTS``"""
         if self._keys.dbsize():
             raise CommandError("ERR DB must be empty to perform CLUSTER FLUSHSLOTS.")
         slots = self._me.slots
-        return _done(await self._change(unassign=[UnassignSlots(slots=slots)])) if slots else OK
+        return _ok_or_raise(await self._change(unassign=[UnassignSlots(slots=slots)])) if slots else OK
 
-    async def set_slot(self, call: Call) -> Answer:
+    async def set_slot(self, call: CommandCall) -> CommandReply:
         """``CLUSTER SETSLOT slot <MIGRATING id | IMPORTING id | NODE id | STABLE> [TIMEOUT milliseconds]``"""
         if self._me.role is Role.REPLICA:
             raise CommandError("ERR Please use SETSLOT only with masters.")
-        slot, action, rest = read_slot(call.arguments[0]), call.arguments[1].upper(), call.arguments[2:]
+        slot, action, rest = parse_slot(call.arguments[0]), call.arguments[1].upper(), call.arguments[2:]
         if action == b"STABLE":
             closed = CloseSlots(shard_id=self._me.shard_id, slots=(SlotRange(slot, slot),))
-            return await _within(_timeout_ms(rest), partial(self._change, close=[closed]))
+            return await _run_with_timeout(_timeout_ms(rest), partial(self._change, close=[closed]))
         if not rest or action not in (b"MIGRATING", b"IMPORTING", b"NODE"):
             raise CommandError("ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP")
         if action == b"NODE":
-            target = primary_named(self._view, rest[0], unknown="Unknown node")
+            target = primary_by_id(self._view, rest[0], unknown_prefix="Unknown node")
             if self._owns(slot) and target.node_id != self._me.node_id:
                 self._check_empty(slot)
-            return await _within(_timeout_ms(rest[1:]), partial(self._give, slot, target))
+            return await _run_with_timeout(_timeout_ms(rest[1:]), partial(self._assign, slot, target))
         is_import = action == b"IMPORTING"
         if self._owns(slot) is is_import:
-            words = "already the owner" if is_import else "not the owner"
-            raise CommandError(f"ERR I'm {words} of hash slot {slot}")
-        other = primary_named(self._view, rest[0], unknown="I don't know about node")
-        opened = _opened(self._me, slot, other, is_import=is_import)
-        return await _within(_timeout_ms(rest[1:]), partial(self._change, open=[opened]))
+            phrase = "already the owner" if is_import else "not the owner"
+            raise CommandError(f"ERR I'm {phrase} of hash slot {slot}")
+        other = primary_by_id(self._view, rest[0], unknown_prefix="I don't know about node")
+        opened = _open_slot_change(self._me, slot, other, is_import=is_import)
+        return await _run_with_timeout(_timeout_ms(rest[1:]), partial(self._change, open=[opened]))
 
-    async def _give(self, slot: int, target: NodeRecord) -> str:
+    async def _assign(self, slot: int, target: NodeRecord) -> str:
         """Assign a slot to `target`, which has already received all of its keys, if there were any."""
         slots = (SlotRange(slot, slot),)
         me, owner = self._me, self._view.owner_of(slot)
@@ -124,8 +126,8 @@ class SlotCommands:
             # Mark the slot as migrating, so that it gets no new keys here and is still empty when it is
             # reassigned.
             opened = (
-                _opened(me, slot, target, is_import=False),
-                _opened(target, slot, me, is_import=True),
+                _open_slot_change(me, slot, target, is_import=False),
+                _open_slot_change(target, slot, me, is_import=True),
             )
             if problem := await self._change(open=opened):
                 return problem
@@ -145,15 +147,17 @@ class SlotCommands:
                 "slot."
             )
 
-    async def _add(self, slots: Iterable[int]) -> Answer:
-        wanted = slots_to_change(self._view, slots, are_owned=False)
+    async def _add(self, slots: Iterable[int]) -> CommandReply:
+        ranges = slots_to_change(self._view, slots, are_owned=False)
         if self._me.role is Role.REPLICA:
             raise CommandError("ERR Slots can only be assigned to a primary, and this node is a replica")
-        return _done(await self._change(assign=[AssignSlots(shard_id=self._me.shard_id, slots=wanted)]))
+        return _ok_or_raise(
+            await self._change(assign=[AssignSlots(shard_id=self._me.shard_id, slots=ranges)])
+        )
 
-    async def _delete(self, slots: Iterable[int]) -> Answer:
-        wanted = slots_to_change(self._view, slots, are_owned=True)
-        return _done(await self._change(unassign=[UnassignSlots(slots=wanted)]))
+    async def _delete(self, slots: Iterable[int]) -> CommandReply:
+        ranges = slots_to_change(self._view, slots, are_owned=True)
+        return _ok_or_raise(await self._change(unassign=[UnassignSlots(slots=ranges)]))
 
     async def _change(
         self,
@@ -164,32 +168,32 @@ class SlotCommands:
         open: Iterable[OpenSlots] = (),
     ) -> str:
         """Change the cluster map. Return an error message, or an empty string on success."""
-        wish = ChangeSlots(
+        request = ChangeSlots(
             request_id=0, unassign=tuple(unassign), assign=tuple(assign), close=tuple(close), open=tuple(open)
         )
-        return await self._ask(lambda number: attrs.evolve(wish, request_id=number))
+        return await self._request_change(lambda number: attrs.evolve(request, request_id=number))
 
     @property
     def _view(self) -> ClusterView:
-        return self._standing().replies.view
+        return self._cluster_state().replies.view
 
     @property
     def _me(self) -> NodeRecord:
-        return self._standing().replies.me
+        return self._cluster_state().replies.me
 
     def _owns(self, slot: int) -> bool:
         return any(slot in slots for slots in self._me.slots)
 
 
-def _ranges(call: Call, name: str) -> Iterator[int]:
+def _ranges(call: CommandCall, name: str) -> Iterator[int]:
     """Return the slots of all ranges in the arguments."""
     if len(call.arguments) % 2:
         raise CommandError(f"ERR wrong number of arguments for 'cluster|{name}' command")
     pairs = zip(call.arguments[::2], call.arguments[1::2], strict=True)
-    return chain.from_iterable(read_range(first, last) for first, last in pairs)
+    return chain.from_iterable(parse_range(first, last) for first, last in pairs)
 
 
-def _opened(node: NodeRecord, slot: int, other: NodeRecord, *, is_import: bool) -> OpenSlots:
+def _open_slot_change(node: NodeRecord, slot: int, other: NodeRecord, *, is_import: bool) -> OpenSlots:
     opened = OpenSlot(slot=slot, peer_id=other.node_id, is_import=is_import)
     return OpenSlots(shard_id=node.shard_id, slots=(opened,))
 
@@ -200,29 +204,29 @@ def _is_open(node: NodeRecord, slot: int) -> bool:
 
 def _timeout_ms(options: Sequence[bytes]) -> int:
     """Parse ``TIMEOUT milliseconds`` from the options as Valkey does. 0 means no timeout."""
-    timeout_ms = SETSLOT_MS
-    for index, word in enumerate(options):
-        if word.upper() == b"TIMEOUT":
+    timeout_ms = SETSLOT_TIMEOUT_MS
+    for index, option in enumerate(options):
+        if option.upper() == b"TIMEOUT":
             if index + 1 == len(options):
                 raise CommandError("ERR Missing timeout value")
-            read = read_integer(options[index + 1])
-            if read is None:
+            parsed = parse_integer(options[index + 1])
+            if parsed is None:
                 raise CommandError("ERR timeout is not an integer or out of range")
-            if read < 0:
+            if parsed < 0:
                 raise CommandError("ERR timeout is negative")
-            timeout_ms = read
+            timeout_ms = parsed
     return timeout_ms
 
 
-async def _within(timeout_ms: int, change: Callable[[], Awaitable[str]]) -> Answer:
+async def _run_with_timeout(timeout_ms: int, change: Callable[[], Awaitable[str]]) -> CommandReply:
     with trio.move_on_after(timeout_ms / 1_000 if timeout_ms else math.inf):
-        return _done(await change())
+        return _ok_or_raise(await change())
     raise CommandError(
         f"ERR the change was not committed within {timeout_ms} ms; it may still be committed later"
     )
 
 
-def _done(problem: str) -> Answer:
+def _ok_or_raise(problem: str) -> CommandReply:
     if problem:
         raise CommandError(f"ERR {problem}")
     return OK

@@ -59,10 +59,10 @@ RECONNECT_FIRST_MS = 10
 RECONNECT_MAX_MS = 200
 STATUS_INTERVAL_MS = 5_000
 """How often a node reports its stats. The interval is long so that an idle node stays idle."""
-CANCEL_S = 1.0
+FINAL_SEND_TIMEOUT_S = 1.0
 """Timeout for sending a cancellation or final message to a bus that is not reading."""
 
-BUS_AWAY = "not connected to the bus"
+BUS_DISCONNECTED = "not connected to the bus"
 
 
 class LinkedMember(Protocol):
@@ -93,7 +93,7 @@ class LinkedPubSub(Protocol):
         """Handle a bus message with other nodes' subscriptions, or an acknowledgement of this node's."""
 
 
-class LinkedCopy(Protocol):
+class LinkedShardState(Protocol):
     """The node's local copy of its shard's data."""
 
     @property
@@ -107,20 +107,20 @@ class LinkedCopy(Protocol):
         """Handle a directive from the coordinator."""
 
 
-class _Question:
+class _PendingRequest:
     """A pending request to the bus. ``problem`` holds the result: an error message, or empty on success."""
 
     def __init__(self, on_progress: Callable[[TransferProgress], None]) -> None:
         self.on_progress = on_progress
-        self.answered = trio.Event()
-        self.problem = BUS_AWAY
+        self.completed = trio.Event()
+        self.problem = BUS_DISCONNECTED
 
 
 class _LinkLostError(Exception):
     """The connection to the bus was lost."""
 
 
-async def _at_once(_update: TopologyUpdate) -> None:
+async def _no_wait(_update: TopologyUpdate) -> None:
     pass
 
 
@@ -132,7 +132,7 @@ class BusLink:
         member: The node.
         rng: Source of jitter for the reconnect backoff.
         pubsub: The node's side of cluster-wide pub/sub.
-        copy: The node's local copy of its shard's data.
+        shard_state: The node's local copy of its shard's data.
         wait_ready: Waits until a view delta may be applied.
         handle_users: Handles user updates, which arrive before the views that they belong to.
     """
@@ -143,38 +143,40 @@ class BusLink:
         member: LinkedMember,
         rng: random.Random,
         pubsub: LinkedPubSub,
-        copy: LinkedCopy,
+        shard_state: LinkedShardState,
         wait_ready: Callable[[TopologyUpdate], Awaitable[None]] | None = None,
-        handle_users: Callable[[UsersUpdate], None] = lambda _news: None,
+        handle_users: Callable[[UsersUpdate], None] = lambda _update: None,
     ) -> None:
         self._handle_users = handle_users
-        self._wait_ready = wait_ready or _at_once
+        self._wait_ready = wait_ready or _no_wait
         self._socket_path = socket_path
         self._member = member
         self._pubsub = pubsub
-        self._copy = copy
+        self._shard_state = shard_state
         self._rng = rng
         self._delay_ms = RECONNECT_FIRST_MS
-        self._said: NodeHello | None = None
+        self._sent_hello: NodeHello | None = None
         self._frames: FrameStream | None = None
-        self._questions: dict[int, _Question] = {}
+        self._pending: dict[int, _PendingRequest] = {}
         self._sent_count = 0
         self._received_count = 0
         self._has_left = False
-        self._running = trio.CancelScope()
+        self._run_scope = trio.CancelScope()
 
     @property
     def counters(self) -> LinkCounters:
         """The number of messages exchanged so far."""
         return LinkCounters(sent_count=self._sent_count, received_count=self._received_count)
 
-    async def hand_over(self, *, to_me: bool, is_forced: bool = False) -> str:
+    async def switch_over(self, *, promote_self: bool, is_forced: bool = False) -> str:
         """Request a switchover in this node's shard, to this node or to any replica.
 
         Waits for the outcome, then returns an error message, or an empty string on success.
         """
-        return await self._ask(
-            lambda number: SwitchoverRequest(request_id=number, promote_self=to_me, is_forced=is_forced)
+        return await self._request(
+            lambda number: SwitchoverRequest(
+                request_id=number, promote_self=promote_self, is_forced=is_forced
+            )
         )
 
     async def move(self, shard_id: ShardId) -> str:
@@ -182,31 +184,31 @@ class BusLink:
 
         Waits for the outcome, then returns an error message, or an empty string on success.
         """
-        return await self._ask(lambda number: MoveRequest(request_id=number, shard_id=shard_id))
+        return await self._request(lambda number: MoveRequest(request_id=number, shard_id=shard_id))
 
-    async def begin_shard(self, shard_id: ShardId) -> str:
+    async def create_shard(self, shard_id: ShardId) -> str:
         """Make this replica the primary of a new shard without slots. The result is as for :meth:`move`."""
-        return await self._ask(
+        return await self._request(
             lambda number: MoveRequest(request_id=number, shard_id=shard_id, creates_shard=True)
         )
 
-    async def give_shard_up(self, shard_id: ShardId) -> str:
+    async def demote_into_shard(self, shard_id: ShardId) -> str:
         """Make this empty primary a replica in another shard. The result is as for :meth:`move`."""
         node_id = self._member.hello.node_id
-        return await self._ask(
+        return await self._request(
             lambda number: JoinShard(request_id=number, node_id=node_id, shard_id=shard_id)
         )
 
     async def forget(self, node_id: NodeId) -> str:
         """Remove a node from the cluster. The result is as for :meth:`move`."""
-        return await self._ask(lambda number: ForgetNode(request_id=number, node_id=node_id))
+        return await self._request(lambda number: ForgetNode(request_id=number, node_id=node_id))
 
-    async def change_slots(self, request_of: Callable[[int], ChangeSlots]) -> str:
-        """Assign or open slots. ``request_of`` builds the request from its request number.
+    async def change_slots(self, make_request: Callable[[int], ChangeSlots]) -> str:
+        """Assign or open slots. ``make_request`` builds the request from its request number.
 
         Waits for the outcome, then returns an error message, or an empty string on success.
         """
-        return await self._ask(request_of)
+        return await self._request(make_request)
 
     async def transfer_slots(
         self,
@@ -217,58 +219,61 @@ class BusLink:
 
         Waits for all transfers, then returns the first error message, or an empty string on success.
         """
-        frames, sent_as = self._frames, -1
+        frames, request_number = self._frames, -1
 
-        def request_of(number: int) -> TransferSlots:
-            nonlocal sent_as
-            sent_as = number
+        def make_request(number: int) -> TransferSlots:
+            nonlocal request_number
+            request_number = number
             return TransferSlots(request_id=number, transfers=transfers)
 
         try:
-            return await self._ask(request_of, on_progress)
+            return await self._request(make_request, on_progress)
         except trio.Cancelled:
             if frames is not None and frames is self._frames:
-                with trio.move_on_after(CANCEL_S, shield=True), suppress(trio.BrokenResourceError):
-                    await self._send(frames, CancelTransfer(request_id=sent_as))
+                with (
+                    trio.move_on_after(FINAL_SEND_TIMEOUT_S, shield=True),
+                    suppress(trio.BrokenResourceError),
+                ):
+                    await self._send(frames, CancelTransfer(request_id=request_number))
             raise
 
-    async def _ask(
+    async def _request(
         self,
-        question_of: Callable[[int], object],
+        make_request: Callable[[int], object],
         on_progress: Callable[[TransferProgress], None] = lambda _progress: None,
     ) -> str:
         if self._frames is None:
-            return BUS_AWAY
+            return BUS_DISCONNECTED
         number = self._sent_count
-        self._questions[number] = question = _Question(on_progress)
+        self._pending[number] = pending = _PendingRequest(on_progress)
         try:
-            await self._send(self._frames, question_of(number))
-            await question.answered.wait()
+            await self._send(self._frames, make_request(number))
+            await pending.completed.wait()
         except trio.BrokenResourceError:
-            return BUS_AWAY
+            return BUS_DISCONNECTED
         finally:
-            del self._questions[number]
-        return question.problem
+            del self._pending[number]
+        return pending.problem
 
-    async def leave(self, last_word: CleanShutdown) -> None:
+    async def leave(self, exit_notice: CleanShutdown) -> None:
         """Tell the bus that this incarnation is exiting, then disconnect so that it cannot be promoted."""
         self._has_left = True
         if self._frames is not None:
-            with trio.move_on_after(CANCEL_S), suppress(trio.BrokenResourceError):
-                await self._send(self._frames, last_word)
-        self._running.cancel()
+            with trio.move_on_after(FINAL_SEND_TIMEOUT_S), suppress(trio.BrokenResourceError):
+                await self._send(self._frames, exit_notice)
+        self._run_scope.cancel()
 
     async def run(self) -> None:
         """Stay connected to the bus, reconnecting with backoff, until cancelled or :meth:`leave` is
         called.
         """
-        with self._running:
+        with self._run_scope:
             await self._run()
 
     async def _run(self) -> None:
         while True:
             try:
-                await self._converse()
+                await self._run_connection()
             except _LinkLostError as exc:
                 # Nodes start concurrently with the bus and are often ready first.
                 text = (
@@ -276,19 +281,19 @@ class BusLink:
                     if self._received_count
                     else "waiting for the bus: %s"
                 )
-                log.log(logging.INFO if self._is_fresh else logging.DEBUG, text, exc)
+                log.log(logging.INFO if self._is_first_failure else logging.DEBUG, text, exc)
             # Jitter prevents all of a host's nodes from reconnecting at the same moment.
             await trio.sleep(self._delay_ms * (0.5 + self._rng.random() / 2) / 1_000)
             self._delay_ms = min(2 * self._delay_ms, RECONNECT_MAX_MS)
 
     @property
-    def _is_fresh(self) -> bool:
+    def _is_first_failure(self) -> bool:
         """Whether this is the first failure since the last welcome. Repeated failures are logged at debug
         level.
         """
         return self._delay_ms == RECONNECT_FIRST_MS
 
-    async def _converse(self) -> None:
+    async def _run_connection(self) -> None:
         """Connect to the bus and exchange messages until the connection is lost.
 
         Raises:
@@ -296,8 +301,8 @@ class BusLink:
         """
         try:
             async with FrameStream(await trio.open_unix_socket(self._socket_path)) as frames:
-                self._said = self._member.hello
-                await self._send(frames, self._said)
+                self._sent_hello = self._member.hello
+                await self._send(frames, self._sent_hello)
                 self._member.apply(await self._receive_welcome(frames))
                 self._delay_ms = RECONNECT_FIRST_MS
                 await self._receive_views(frames)
@@ -333,13 +338,13 @@ class BusLink:
             self._frames = frames
             try:
                 # Raise the error outside the nursery, which would wrap it in an exception group.
-                lost = await self._apply_views(frames)
+                error = await self._apply_views(frames)
             finally:
                 self._frames = None
-                for question in self._questions.values():
-                    question.answered.set()
+                for pending in self._pending.values():
+                    pending.completed.set()
             tasks.cancel_scope.cancel()
-        raise lost
+        raise error
 
     async def _apply_views(self, frames: FrameStream) -> Exception:
         """Handle incoming messages, and return the error that ended the connection."""
@@ -352,18 +357,18 @@ class BusLink:
                         # carries a full view.
                         self._member.update(update)
                     case TransferProgress(request_id=number) as progress:
-                        if (question := self._questions.get(number)) is not None:
-                            question.on_progress(progress)
+                        if (pending := self._pending.get(number)) is not None:
+                            pending.on_progress(progress)
                     case (
                         SwitchoverReply(request_id=number, problem=problem)
                         | RequestDone(request_id=number, problem=problem)
                     ):
-                        if (question := self._questions.get(number)) is not None:
-                            question.problem = problem
-                            question.answered.set()
+                        if (pending := self._pending.get(number)) is not None:
+                            pending.problem = problem
+                            pending.completed.set()
                     case NodeDirective() | ExportDirective() as directive:
                         if not self._has_left:
-                            self._copy.handle_directive(directive)
+                            self._shard_state.handle_directive(directive)
                     case message if isinstance(message, FromBus):
                         self._pubsub.handle(message)
                     case message:
@@ -375,8 +380,8 @@ class BusLink:
         # If the connection breaks here, the receiving task also detects it and closes the link.
         with suppress(trio.BrokenResourceError):
             while True:
-                if (hello := self._member.hello) != self._said:
-                    self._said = hello
+                if (hello := self._member.hello) != self._sent_hello:
+                    self._sent_hello = hello
                     await self._send(frames, hello)
                 await self._send(frames, self._member.status)
                 await trio.sleep(STATUS_INTERVAL_MS / 1_000)
@@ -384,8 +389,8 @@ class BusLink:
     async def _send_data(self, frames: FrameStream) -> None:
         with suppress(trio.BrokenResourceError):
             while True:
-                changed = self._copy.changed
-                if (data := self._copy.data()) is not None:
+                changed = self._shard_state.changed
+                if (data := self._shard_state.data()) is not None:
                     await self._send(frames, ReplicationStateUpdate(data=data))
                 await changed.wait()
 

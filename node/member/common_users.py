@@ -12,13 +12,13 @@ from typing import Protocol
 
 from pycluster.cluster.messages.settings import UsersUpdate
 from pycluster.node._engine import EngineError
-from pycluster.node.acl_file import AclEngine, path_of
+from pycluster.node.acl_file import AclEngine, acl_file_path
 from pycluster.runtime.redis_conf import split_args
 from pycluster.runtime.user_lines import COMMON_USER, DEFAULT_USER
 
 log = logging.getLogger(__name__)
 
-NO_RIGHTS = "reset"
+NO_PERMISSIONS = "reset"
 """The rules for a user that cannot log in and has no permissions."""
 
 
@@ -44,33 +44,35 @@ class ClusterUsers:
         self._engine = engine
         self._versions = dict(versions)
 
-    def handle(self, news: UsersUpdate) -> None:
+    def handle(self, update: UsersUpdate) -> None:
         """Apply the cluster map's users. Afterwards, no session has permissions that a missed change
         revoked.
         """
-        later = [each for each in news.users if each.version > self._versions.get(each.name, -1)]
-        self._versions |= {each.name: each.version for each in later}
-        rules = {each.name.removeprefix(COMMON_USER): each.value for each in later}
-        if rules and news.has_fenced_replica:
+        newer = [each for each in update.users if each.version > self._versions.get(each.name, -1)]
+        self._versions |= {each.name: each.version for each in newer}
+        rules = {each.name.removeprefix(COMMON_USER): each.value for each in newer}
+        if rules and update.has_fenced_replica:
             # A replication link can survive a brief partition, and would then deliver data before the bus
             # delivers the users.
             self._engine.close_replica_links()
         # If there is an ACL file, it alone defines the users.
-        if not rules or not news.missed_change or path_of(self._engine):
+        if not rules or not update.missed_change or acl_file_path(self._engine):
             return
         log.info("closing the connections of users whose changes this host missed: %s", ", ".join(rules))
         # Delete the users and their connections first, so that none keeps its old permissions if the new
         # rules are rejected.
         is_default_changed = bool(rules.get(DEFAULT_USER))
-        self._give(dict.fromkeys(rules, "") | ({DEFAULT_USER: NO_RIGHTS} if is_default_changed else {}))
+        self._set_rules(
+            dict.fromkeys(rules, "") | ({DEFAULT_USER: NO_PERMISSIONS} if is_default_changed else {})
+        )
         if is_default_changed:
             self._engine.close_clients_of(DEFAULT_USER.encode())
-        self._give(rules)
+        self._set_rules(rules)
 
-    def _give(self, rules: Mapping[str, str]) -> None:
+    def _set_rules(self, rules: Mapping[str, str]) -> None:
         """Replace the rules of the given users. Empty rules delete a user, and other users are unchanged."""
-        present = self._engine.users_text().decode("utf-8", "surrogateescape").split("\n")
-        lines = [line for line in present if line and line.split(" ")[1] not in rules]
+        current = self._engine.users_text().decode("utf-8", "surrogateescape").split("\n")
+        lines = [line for line in current if line and line.split(" ")[1] not in rules]
         lines += [" ".join(["user", name, *split_args(each)]) for name, each in rules.items() if each]
         try:
             self._engine.load_users("\n".join(lines).encode("utf-8", "surrogateescape"), "the cluster map")

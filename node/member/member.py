@@ -21,12 +21,12 @@ from pycluster.cluster.topology import (
 )
 from pycluster.cluster.view import AnnouncedAddress, ClusterView, NodeId, NodeRecord, Role, ShardId
 from pycluster.files.lease_page import PAGE_NAME
-from pycluster.node.commands.cluster import Standing
+from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.file_names import RECORD_NAME
-from pycluster.node.replication.import_link import Destination
+from pycluster.node.replication.import_link import MigrationTarget
 from pycluster.node.replication.replication import PrimaryAddress
-from pycluster.node.replication.unix_link import Neighbour
+from pycluster.node.replication.unix_link import LocalPeer
 from pycluster.node.spec import NodeSpec
 from pycluster.runtime.client_sockets import socket_path
 
@@ -60,11 +60,11 @@ class MemberEngine(Protocol):
     def dbsize(self) -> int:
         """See ``Engine.dbsize``."""
 
-    def life_page(self) -> int:
-        """See ``Engine.life_page``."""
+    def heartbeat_page(self) -> int:
+        """See ``Engine.heartbeat_page``."""
 
-    def follow_lease(self, fd: int | None) -> None:
-        """See ``Engine.follow_lease``."""
+    def set_lease_file(self, fd: int | None) -> None:
+        """See ``Engine.set_lease_file``."""
 
     def replication(self) -> dict[str, Any]:
         """See ``Engine.replication``."""
@@ -73,21 +73,21 @@ class MemberEngine(Protocol):
 class Replication(Protocol):
     """The node's replication link to its primary."""
 
-    def follow(self, primary: PrimaryAddress) -> None:
+    def replicate_from(self, primary: PrimaryAddress) -> None:
         """Replicate from `primary`. If it is unchanged, the existing link is kept."""
 
-    def lead(self) -> None:
+    def become_primary(self) -> None:
         """Stop replicating and act as a primary."""
 
     def stand_by(self) -> None:
         """Stop replicating and reject replicas until a primary is known."""
 
 
-class Copy(Protocol):
+class ShardState(Protocol):
     """The node's local copy of its shard's data."""
 
     @property
-    def is_sealed(self) -> bool:
+    def is_fenced(self) -> bool:
         """Whether the node is fenced, so that it must not replicate from any primary."""
 
     def handle_entry(
@@ -95,17 +95,17 @@ class Copy(Protocol):
     ) -> None:
         """Apply the primary and the in-sync set from the cluster map."""
 
-    def handle_role(self, shard_id: ShardId, *, leads: bool) -> None:
+    def handle_role(self, shard_id: ShardId, *, is_primary: bool) -> None:
         """Record whether the node is this shard's primary or a replica."""
 
     def end_pause(self, entry_version: int) -> None:
         """Resume paused writes, now that the cluster map has determined the primary."""
 
 
-class Exporting(Protocol):
+class SlotExporter(Protocol):
     """Exports slots to another shard."""
 
-    def handle_imports(self, destinations: Mapping[int, Destination]) -> None:
+    def handle_imports(self, destinations: Mapping[int, MigrationTarget]) -> None:
         """Apply the pending imports of slots that this incarnation owns."""
 
 
@@ -129,8 +129,8 @@ class Member:
         pid: The node's process id.
         engine: Receives the topology, starting immediately with a placeholder that serves no slots.
         replication: Replicates from the primary in the view.
-        copy: Is notified of the shard's primary.
-        keep: Called with the view whenever the cluster map version changes.
+        shard_state: Is notified of the shard's primary.
+        on_new_version: Called with the view whenever the cluster map version changes.
         plain_port: Kept open while the node is its shard's primary.
         export: Is notified of which of the shard's slots are being migrated away.
     """
@@ -141,28 +141,28 @@ class Member:
         pid: int,
         engine: MemberEngine,
         replication: Replication,
-        copy: Copy,
-        keep: Callable[[CachedView], None] = lambda _known: None,
+        shard_state: ShardState,
+        on_new_version: Callable[[CachedView], None] = lambda _view: None,
         plain_port: PrimaryOnlyPort | None = None,
-        export: Exporting | None = None,
+        export: SlotExporter | None = None,
     ) -> None:
         self._export = export
         self._plain_port = plain_port
         self._replication = replication
-        self._copy = copy
-        self._keep = keep
+        self._shard_state = shard_state
+        self._on_new_version = on_new_version
         self._spec = spec
         self._pid = pid
         self._engine = engine
         self._endpoint_type = EndpointType.IP
-        self._is_barred = False
+        self._is_failover_disabled = False
         self._announced = AnnouncedAddress()
         self._read_settings()
-        self._known = CachedView(_alone(spec))
-        self._rendered: ClusterReplies | None = None
-        self._heard = self._has_left = False
-        self._leads = False
-        self._placed = self._topology = EMPTY_TOPOLOGY
+        self._view = CachedView(_initial_view(spec))
+        self._cached_replies: ClusterReplies | None = None
+        self._has_view = self._has_left = False
+        self._is_primary = False
+        self._view_topology = self._topology = EMPTY_TOPOLOGY
         self._set_topology(EMPTY_TOPOLOGY)
 
     @property
@@ -176,7 +176,7 @@ class Member:
             host=spec.host,
             port=spec.port,
             announced=self._announced,
-            heartbeat_page_fd=self._engine.life_page(),
+            heartbeat_page_fd=self._engine.heartbeat_page(),
         )
 
     @property
@@ -189,11 +189,11 @@ class Member:
             clients_count=int(info.get("connected_clients", "0")),
         )
 
-    def standing(self, counters: LinkCounters) -> Standing:
+    def cluster_state(self, counters: LinkCounters) -> ClusterState:
         """Return the state from which ``CLUSTER`` commands reply. ``counters`` come from the bus link."""
-        return Standing(
+        return ClusterState(
             replies=self._replies,
-            heard=self._heard,
+            has_view=self._has_view,
             serving=self._topology.down_reason is None,
             counters=counters,
             offsets=self._offsets,
@@ -202,29 +202,29 @@ class Member:
 
     def shard_peers(self) -> dict[NodeId, tuple[str, int]]:
         """Return the replication addresses of the other nodes in this shard."""
-        peers = (node for node in self._known.shard(self._me.shard_id) if node.node_id != self._spec.node_id)
+        peers = (node for node in self._view.shard(self._me.shard_id) if node.node_id != self._spec.node_id)
         return {node.node_id: (reachable_host(node), node.port) for node in peers}
 
-    def follow_settings(self) -> None:
+    def apply_settings(self) -> None:
         """Apply changed settings, which may affect the addresses advertised to clients."""
         before = self._endpoint_type
         self._read_settings()
-        if self._endpoint_type is before or not self._heard:
+        if self._endpoint_type is before or not self._has_view:
             return
-        self._rendered = None
-        self._placed = self._topology_of(self._known.view)
-        self._set_topology(attrs.evolve(self._topology, endpoints=self._placed.endpoints))
+        self._cached_replies = None
+        self._view_topology = self._topology_of(self._view.view)
+        self._set_topology(attrs.evolve(self._topology, endpoints=self._view_topology.endpoints))
 
     def _read_settings(self) -> None:
         settings = self._engine.config_get("cluster-*")
-        is_barred = settings["cluster-replica-no-failover"] == "yes"
-        if is_barred and not self._is_barred:
+        is_failover_disabled = settings["cluster-replica-no-failover"] == "yes"
+        if is_failover_disabled and not self._is_failover_disabled:
             log.warning(
                 "cluster-replica-no-failover is set: this replica is only promoted by CLUSTER "
                 "FAILOVER. After a crash, its primary restarts from its own files, and this node "
                 "replicates that data"
             )
-        self._is_barred = is_barred
+        self._is_failover_disabled = is_failover_disabled
         self._endpoint_type = EndpointType(settings["cluster-preferred-endpoint-type"])
         self._announced = AnnouncedAddress(
             ip=settings["cluster-announce-ip"],
@@ -248,10 +248,10 @@ class Member:
         """The replies for the current view. Built lazily, because most views are replaced before any client
         needs them.
         """
-        if self._rendered is None:
-            view = self._known.view if self._spec.plain_port else self._known.view.sharded
-            self._rendered = ClusterReplies(view, self._spec.node_id, self._endpoint_type)
-        return self._rendered
+        if self._cached_replies is None:
+            view = self._view.view if self._spec.plain_port else self._view.view.sharded
+            self._cached_replies = ClusterReplies(view, self._spec.node_id, self._endpoint_type)
+        return self._cached_replies
 
     def apply(self, view: ClusterView) -> None:
         """Replace the current view with a full view from the bus, which is always the latest.
@@ -259,48 +259,48 @@ class Member:
         If the node is not in the view, it has left the cluster. It still redirects clients to the other
         nodes.
         """
-        self._follow_lease()
+        self._attach_lease_file()
         self._has_left = view.get(self._spec.node_id) is None
         if self._has_left:
             log.warning("this node is no longer a member of cluster %s", view.cluster_id)
             view = attrs.evolve(view, nodes=(*view.nodes, _without_slots(self._spec, view.current_epoch)))
-        self._known, self._rendered = CachedView(view), None
+        self._view, self._cached_replies = CachedView(view), None
         if not self._has_left:
-            self._keep(self._known)
-        self._placed = self._topology_of(view)
-        self._take_role()
+            self._on_new_version(self._view)
+        self._view_topology = self._topology_of(view)
+        self._apply_role()
 
     def update(self, update: TopologyUpdate) -> None:
         """Apply a view delta. Raises `MessageError` if it does not follow from the current view."""
-        epoch = self._known.current_epoch
-        is_routing_changed = self._known.update(update)
-        self._rendered = None
+        epoch = self._view.current_epoch
+        is_routing_changed = self._view.update(update)
+        self._cached_replies = None
         if self._spec.node_id in update.removed:
-            self.apply(self._known.view)
+            self.apply(self._view.view)
             return
         if is_routing_changed or self._needs_full_coverage:
-            self._placed = self._topology_of(self._known.view)
-            self._take_role()
+            self._view_topology = self._topology_of(self._view.view)
+            self._apply_role()
         elif any(node.shard_id == self._me.shard_id for node in update.nodes):
-            self._take_role()
-        if self._known.current_epoch != epoch:
-            self._keep(self._known)
+            self._apply_role()
+        if self._view.current_epoch != epoch:
+            self._on_new_version(self._view)
 
-    def _follow_lease(self) -> None:
+    def _attach_lease_file(self) -> None:
         """Attach the lease file of the newly connected bus. Raises `OSError` or `EngineError`."""
         try:
             descriptor = os.open(self._spec.bus_socket.with_name(PAGE_NAME), os.O_RDONLY | os.O_CLOEXEC)
         except FileNotFoundError:
-            self._engine.follow_lease(None)
+            self._engine.set_lease_file(None)
             return
         try:
-            self._engine.follow_lease(descriptor)
+            self._engine.set_lease_file(descriptor)
         finally:
             os.close(descriptor)
 
     @property
     def _me(self) -> NodeRecord:
-        return self._known.node(self._spec.node_id)
+        return self._view.node(self._spec.node_id)
 
     @property
     def _needs_full_coverage(self) -> bool:
@@ -318,71 +318,75 @@ class Member:
         # A node that has left is alone in a shard without slots, but must keep its data.
         return attrs.evolve(topology, importing=None) if self._has_left else topology
 
-    def _take_role(self) -> None:
+    def _apply_role(self) -> None:
         """Become a primary, become a replica or wait, according to the shard's entry in the view."""
-        topology, me = self._placed, self._me
-        members = self._known.shard(me.shard_id)
+        topology, me = self._view_topology, self._me
+        members = self._view.shard(me.shard_id)
         primary = next((node for node in members if node.role is Role.PRIMARY), None)
         primary_run_id = None if primary is None else primary.run_id
         # A shard belongs to an incarnation: a restarted process owns nothing until the cluster map names it.
-        leads = me.role is Role.PRIMARY and primary_run_id == self._spec.run_id
-        if me.role is Role.PRIMARY and not leads:
+        is_primary = me.role is Role.PRIMARY and primary_run_id == self._spec.run_id
+        if me.role is Role.PRIMARY and not is_primary:
             topology = attrs.evolve(topology, down_reason=topology.down_reason or no_primary_reason(me))
-        if not self._heard or topology.down_reason != self._topology.down_reason or leads != self._leads:
-            log.info("%s", _standing(topology.down_reason, me.role))
-        self._heard, self._leads = True, leads
+        if (
+            not self._has_view
+            or topology.down_reason != self._topology.down_reason
+            or is_primary != self._is_primary
+        ):
+            log.info("%s", _describe_state(topology.down_reason, me.role))
+        self._has_view, self._is_primary = True, is_primary
         replicas = [node for node in members if node.role is Role.REPLICA] if me.role is Role.PRIMARY else []
         in_sync_set = [
             replica.run_id for replica in replicas if replica.is_in_sync and replica.run_id is not None
         ]
-        self._copy.handle_entry(me.entry_version, primary_run_id, in_sync_set)
+        self._shard_state.handle_entry(me.entry_version, primary_run_id, in_sync_set)
         # Order matters: a demoted node rejects writes before it starts replicating, and a promoted node stops
         # replicating before it accepts writes.
-        if leads:
-            self._replication.lead()
+        if is_primary:
+            self._replication.become_primary()
         if topology != self._topology:
             self._set_topology(topology)
         # A replica would reject these clients' writes and serve stale reads. Disconnect them, so that they
         # reconnect to the new primary.
-        if not leads and self._plain_port is not None:
+        if not is_primary and self._plain_port is not None:
             self._plain_port.close()
-        if not leads and not self._copy.is_sealed:
-            self._follow(primary)
-        self._copy.handle_role(me.shard_id, leads=leads)
-        self._copy.end_pause(me.entry_version)
-        if leads and self._plain_port is not None:
+        if not is_primary and not self._shard_state.is_fenced:
+            self._replicate_from(primary)
+        self._shard_state.handle_role(me.shard_id, is_primary=is_primary)
+        self._shard_state.end_pause(me.entry_version)
+        if is_primary and self._plain_port is not None:
             self._plain_port.open()
         if self._export is not None:
-            self._export.handle_imports(self._destinations() if leads else {})
+            self._export.handle_imports(self._destinations() if is_primary else {})
 
-    def _destinations(self) -> dict[int, Destination]:
+    def _destinations(self) -> dict[int, MigrationTarget]:
         """Return the targets of this shard's outgoing slot migrations, by import number."""
-        found = self._known.imports_from(self._me.shard_id)
+        found = self._view.imports_from(self._me.shard_id)
         return {
-            each.import_id: Destination(node=self._address(node), since=each.pause_version)
+            each.import_id: MigrationTarget(node=self._address(node), since=each.pause_version)
             for each, node in found
         }
 
-    def _follow(self, primary: NodeRecord | None) -> None:
+    def _replicate_from(self, primary: NodeRecord | None) -> None:
         """Replicate from the primary's incarnation. Stand by if there is none, or if it is known to have
         exited.
         """
         if primary is None or primary.node_id == self._spec.node_id or primary.run_id is None:
             self._replication.stand_by()
         else:
-            self._replication.follow(self._address(primary))
+            self._replication.replicate_from(self._address(primary))
 
     def _address(self, node: NodeRecord) -> PrimaryAddress:
         """Return the replication address of another node."""
         host, spec = reachable_host(node), self._spec
         if host != reachable_host(self._me):
             return PrimaryAddress(host, node.port, is_member=True)
-        neighbour = Neighbour(
+        neighbour = LocalPeer(
             node_id=node.node_id,
             record=spec.directory.parent / str(node.port) / RECORD_NAME,
             socket_path=socket_path(spec.bus_socket.parent, node.port),
         )
-        return PrimaryAddress(host, node.port, is_member=True, neighbour=neighbour)
+        return PrimaryAddress(host, node.port, is_member=True, local_peer=neighbour)
 
     def _set_topology(self, topology: Topology) -> None:
         self._topology = topology
@@ -397,7 +401,7 @@ class Member:
         )
 
 
-def _alone(spec: NodeSpec) -> ClusterView:
+def _initial_view(spec: NodeSpec) -> ClusterView:
     """Return the placeholder view used before the bus sends one: only this node, without slots."""
     myself = attrs.evolve(_without_slots(spec, 0), run_id=None)
     return ClusterView(cluster_id=spec.node_id, version=0, current_epoch=0, nodes=(myself,))
@@ -420,7 +424,7 @@ def _without_slots(spec: NodeSpec, entry_version: int) -> NodeRecord:
     )
 
 
-def _standing(down_reason: str | None, role: Role) -> str:
+def _describe_state(down_reason: str | None, role: Role) -> str:
     """Describe the node's serving state for the log."""
     if down_reason is None:
         return f"serving as {role.value}"

@@ -13,41 +13,41 @@ import trio
 from pycluster.cluster.care.handover import SwitchoverOutcome
 from pycluster.cluster.messages.runs import CleanShutdown
 from pycluster.node.file_names import RESTART_NAME
-from pycluster.node.member.bus_link import BUS_AWAY
+from pycluster.node.member.bus_link import BUS_DISCONNECTED
 from pycluster.runtime.full_stop import is_full_stop
 
 log = logging.getLogger(__name__)
 
 SUPERVISOR_RECORD = "supervisor.lock"
-HAND_OVER_S = 8.0
+SWITCHOVER_TIMEOUT_S = 8.0
 """Timeout for a switchover request. The coordinator gives up sooner on its own if it has a quorum."""
-SETTLE_S = 5.0
+SETTLE_TIMEOUT_S = 5.0
 """Timeout for a change of primary that is already in progress."""
 REPLICA_SYNC_TIMEOUT_S = 60.0
 """How long a stopping node keeps serving while a replica syncs. The supervisor's timeout is longer."""
-CONNECT_S = 2.0
+CATCH_UP_TIMEOUT_S = 2.0
 """How long a replica may take to catch up after it has loaded its files."""
 RETRY_S = 0.1
-LOOK_S = 0.02
-LOOKS_MAX = 15
+POLL_INTERVAL_S = 0.02
+FULL_STOP_POLLS_MAX = 15
 """How many times to poll for a full stop before concluding that there is none."""
 
 
-_MAY_PASS = (SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value)
+_TRANSIENT_ERRORS = (SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value)
 
 
 class Link(Protocol):
     """The connection to the bus. See ``BusLink``."""
 
-    async def hand_over(self, *, to_me: bool) -> str:
+    async def switch_over(self, *, promote_self: bool) -> str:
         """Request a switchover."""
 
-    async def leave(self, last_word: CleanShutdown) -> None:
+    async def leave(self, exit_notice: CleanShutdown) -> None:
         """Send the exit notice and disconnect."""
 
 
-class Copy(Protocol):
-    """The node's local copy of its shard's data. See ``ShardCopy``."""
+class ShardState(Protocol):
+    """The node's local copy of its shard's data. See ``ShardState``."""
 
     changed: trio.Event
 
@@ -66,31 +66,31 @@ class Engine(Protocol):
         """Set the failover state that INFO reports."""
 
 
-class Parting:
+class ShutdownCoordinator:
     """Coordinates a node's shutdown with its cluster.
 
     Args:
         engine: The node's engine.
         link: The node's connection to the bus.
-        copy: The node's local copy of its shard's data.
+        shard_state: The node's local copy of its shard's data.
         directory: The cluster directory.
     """
 
-    def __init__(self, engine: Engine, link: Link, copy: Copy, directory: Path) -> None:
+    def __init__(self, engine: Engine, link: Link, shard_state: ShardState, directory: Path) -> None:
         self._engine = engine
         self._link = link
-        self._copy = copy
+        self._shard_state = shard_state
         self._directory = directory
 
     @property
-    def all_end(self) -> bool:
+    def is_cluster_stopping(self) -> bool:
         """Whether the entire cluster is stopping, in which case only `save` determines what is persisted."""
         return is_full_stop(self._directory)
 
     @property
-    def is_led(self) -> bool:
+    def has_primary(self) -> bool:
         """Whether the shard's primary is determined."""
-        return self._copy.is_settled
+        return self._shard_state.is_settled
 
     @property
     def file_name(self) -> str | None:
@@ -104,25 +104,25 @@ class Parting:
             # No supervisor is running. Assume that whatever starts the node later runs this version.
             return RESTART_NAME
 
-    async def hand_over(self, *, is_patient: bool) -> str:
+    async def switch_over(self, *, wait_for_sync: bool) -> str:
         """Switch over to a replica. Return an error message, or an empty string on success.
 
-        With ``is_patient``, the node keeps serving while a replica syncs. Writes pause once the replica has
+        With ``wait_for_sync``, the node keeps serving while a replica syncs. Writes pause once the replica has
         nearly caught up.
         """
-        began_s, got_on_s, is_waiting = trio.current_time(), -inf, False
+        began_s, last_progress_s, is_waiting = trio.current_time(), -inf, False
         try:
             while True:
-                problem = await self._hand_over_now()
+                problem = await self._try_switchover()
                 now_s = trio.current_time()
                 if problem == SwitchoverOutcome.LOADING.value or (
-                    problem == SwitchoverOutcome.NO_REPLICA.value and self._sends_data
+                    problem == SwitchoverOutcome.NO_REPLICA.value and self._is_sending_full_sync
                 ):
-                    got_on_s = now_s
-                is_worth_it = problem in _MAY_PASS and now_s < min(
-                    got_on_s + CONNECT_S, began_s + REPLICA_SYNC_TIMEOUT_S
+                    last_progress_s = now_s
+                should_retry = problem in _TRANSIENT_ERRORS and now_s < min(
+                    last_progress_s + CATCH_UP_TIMEOUT_S, began_s + REPLICA_SYNC_TIMEOUT_S
                 )
-                if not (is_patient and is_worth_it) or self.all_end:
+                if not (wait_for_sync and should_retry) or self.is_cluster_stopping:
                     return problem
                 if not is_waiting:
                     is_waiting = True
@@ -137,38 +137,38 @@ class Parting:
                 self._engine.set_failover_state("no-failover")
 
     @property
-    def _sends_data(self) -> bool:
+    def _is_sending_full_sync(self) -> bool:
         """Whether a replica is receiving a full sync from this node."""
         return any(replica["state"] != "online" for replica in self._engine.replication()["replicas"])
 
-    async def _hand_over_now(self) -> str:
+    async def _try_switchover(self) -> str:
         """Try one switchover to a replica that has nearly caught up. The result is as for
-        :meth:`hand_over`.
+        :meth:`switch_over`.
         """
         problem = "the switchover request timed out"
-        with trio.move_on_after(HAND_OVER_S):
-            problem = await self._link.hand_over(to_me=False)
-        if problem == BUS_AWAY:
+        with trio.move_on_after(SWITCHOVER_TIMEOUT_S):
+            problem = await self._link.switch_over(promote_self=False)
+        if problem == BUS_DISCONNECTED:
             # In a full stop, the bus may have received its signal before the stop is visible here.
-            for _ in range(LOOKS_MAX):
-                if self.all_end:
+            for _ in range(FULL_STOP_POLLS_MAX):
+                if self.is_cluster_stopping:
                     break
-                await trio.sleep(LOOK_S)
+                await trio.sleep(POLL_INTERVAL_S)
         else:
             await self.settle()
         return problem
 
     async def settle(self) -> None:
         """Wait for any change of primary in progress to finish."""
-        with trio.move_on_after(SETTLE_S):
-            while not (self._copy.is_settled or self.all_end):
-                changed = self._copy.changed
-                with trio.move_on_after(LOOK_S):
+        with trio.move_on_after(SETTLE_TIMEOUT_S):
+            while not (self._shard_state.is_settled or self.is_cluster_stopping):
+                changed = self._shard_state.changed
+                with trio.move_on_after(POLL_INTERVAL_S):
                     await changed.wait()
 
-    async def leave(self, *, offset: int, is_kept: bool) -> None:
+    async def leave(self, *, offset: int, is_persisted: bool) -> None:
         """Report this incarnation's final offset to the bus, and whether its files hold all of its data.
 
         The node can no longer be promoted afterwards.
         """
-        await self._link.leave(CleanShutdown(offset=offset, is_persisted=is_kept))
+        await self._link.leave(CleanShutdown(offset=offset, is_persisted=is_persisted))

@@ -24,21 +24,21 @@ log = logging.getLogger(__name__)
 
 RECONNECT_FIRST_MS = 10
 RECONNECT_MAX_MS = 1_000
-LASTING_MS = 5_000
+STABLE_LINK_MS = 5_000
 """If a link stayed up for this long, the reconnect backoff is reset when it closes."""
 
 
 class LinkEngine(Protocol):
     """The subset of the engine API that manages pub/sub links."""
 
-    def take_ended_links(self) -> Sequence[tuple[str, bool, str]]:
-        """See ``Engine.take_ended_links``."""
+    def take_closed_links(self) -> Sequence[tuple[str, bool, str]]:
+        """See ``Engine.take_closed_links``."""
 
-    def send_on(self, fd: int, link: str) -> None:
-        """See ``Engine.send_on``."""
+    def attach_outgoing_link(self, fd: int, link: str) -> None:
+        """See ``Engine.attach_outgoing_link``."""
 
-    def receive_on(self, fd: int) -> None:
-        """See ``Engine.receive_on``."""
+    def attach_incoming_link(self, fd: int) -> None:
+        """See ``Engine.attach_incoming_link``."""
 
     def forget_peer(self, node_id: str) -> bool:
         """See ``Engine.forget_peer``."""
@@ -49,13 +49,13 @@ class _Link:
     """The link to all nodes behind one socket."""
 
     node_ids: set[NodeId] = attrs.field(factory=set)
-    is_known: bool = True
+    is_announced: bool = True
     """Whether the current bus has announced one of these nodes."""
-    is_wanted: bool = False
+    has_subscribers: bool = False
     """Whether one of these nodes has had any subscription."""
-    is_made: bool = False
-    made_at_s: float = 0.0
-    due_s: float = 0.0
+    is_connected: bool = False
+    connected_at_s: float = 0.0
+    retry_at_s: float = 0.0
     """The time of the next connection attempt."""
     delay_ms: int = RECONNECT_FIRST_MS
 
@@ -106,25 +106,25 @@ class PeerLinks:
         finally:
             self._path.unlink(missing_ok=True)
 
-    def hear(self, node_id: NodeId, name: str) -> None:
+    def add_node(self, node_id: NodeId, name: str) -> None:
         """Register a node announced by the bus, with the name of the socket through which it is reached."""
         if self._names.get(node_id, name) != name:
             self.forget(node_id)
         self._names[node_id] = name
         link = self._links.setdefault(name, _Link())
         link.node_ids.add(node_id)
-        link.is_known = True
+        link.is_announced = True
 
     def link_to(self, node_id: NodeId) -> str | None:
         """Return the name of the socket through which a node is reached, or None if the node is unknown."""
         return self._names.get(node_id)
 
-    def want(self, node_id: NodeId) -> None:
+    def ensure_link(self, node_id: NodeId) -> None:
         """Ensure that there is a link to a node, because it has subscribers."""
         name = self._names[node_id]
         link = self._links[name]
-        if not link.is_wanted:
-            link.is_wanted = True
+        if not link.has_subscribers:
+            link.has_subscribers = True
             self._connect(name, link)
             self._changed.set()
 
@@ -140,18 +140,18 @@ class PeerLinks:
             del self._links[name]
         elif is_closed:
             # The link is reopened when another node behind it has subscribers.
-            link.is_wanted = link.is_made = False
+            link.has_subscribers = link.is_connected = False
 
-    def hear_nobody(self) -> None:
+    def handle_bus_lost(self) -> None:
         """Handle the loss of the bus. Links and subscriptions are kept until their socket becomes
         unreachable.
         """
         for link in self._links.values():
-            link.is_known = False
+            link.is_announced = False
 
-    def note_ended(self) -> None:
+    def handle_closed_links(self) -> None:
         """Process the links that the engine reports as closed."""
-        for name, is_outgoing, reason in self._engine.take_ended_links():
+        for name, is_outgoing, reason in self._engine.take_closed_links():
             if not is_outgoing:
                 if reason:
                     log.warning("pub/sub link from %s closed: %s", name or "(unknown)", reason)
@@ -160,15 +160,15 @@ class PeerLinks:
             if link is None:
                 continue
             log.info("pub/sub link to %s closed: %s", name, reason)
-            link.is_made = False
-            if trio.current_time() - link.made_at_s > LASTING_MS / 1_000:
+            link.is_connected = False
+            if trio.current_time() - link.connected_at_s > STABLE_LINK_MS / 1_000:
                 link.delay_ms = RECONNECT_FIRST_MS
-            self._put_off(link)
+            self._schedule_retry(link)
             self._changed.set()
 
     async def _accept(self, stream: trio.SocketStream) -> None:
         try:
-            self._engine.receive_on(stream.socket.fileno())
+            self._engine.attach_incoming_link(stream.socket.fileno())
         except (OSError, EngineError) as exc:
             log.warning("cannot accept a pub/sub link: %s", exc)
 
@@ -176,9 +176,11 @@ class PeerLinks:
         """Connect the links that are due, and return the time of the next attempt."""
         now_s = trio.current_time()
         for name, link in tuple(self._links.items()):
-            if link.is_wanted and not link.is_made and link.due_s <= now_s:
+            if link.has_subscribers and not link.is_connected and link.retry_at_s <= now_s:
                 self._connect(name, link)
-        waiting = (link.due_s for link in self._links.values() if link.is_wanted and not link.is_made)
+        waiting = (
+            link.retry_at_s for link in self._links.values() if link.has_subscribers and not link.is_connected
+        )
         return min(waiting, default=float("inf"))
 
     def _connect(self, name: str, link: _Link) -> None:
@@ -187,25 +189,25 @@ class PeerLinks:
             stream.setblocking(False)
             try:
                 stream.connect(os.fspath(self._path.with_name(name)))
-                self._engine.send_on(stream.fileno(), name)
+                self._engine.attach_outgoing_link(stream.fileno(), name)
             except (FileNotFoundError, ConnectionRefusedError) as exc:
-                if not link.is_known:
+                if not link.is_announced:
                     # The process has exited, and there is no bus to report it. Drop its subscriptions.
                     for node_id in tuple(link.node_ids):
                         self.forget(node_id)
                     return
-                self._complain(name, link, exc)
+                self._handle_connect_error(name, link, exc)
             except (OSError, EngineError) as exc:
-                self._complain(name, link, exc)
+                self._handle_connect_error(name, link, exc)
             else:
-                link.is_made, link.made_at_s = True, trio.current_time()
+                link.is_connected, link.connected_at_s = True, trio.current_time()
 
-    def _complain(self, name: str, link: _Link, exc: Exception) -> None:
+    def _handle_connect_error(self, name: str, link: _Link, exc: Exception) -> None:
         level = logging.WARNING if link.delay_ms == RECONNECT_FIRST_MS else logging.DEBUG
         log.log(level, "cannot connect to %s: %s", name, exc)
-        self._put_off(link)
+        self._schedule_retry(link)
 
-    def _put_off(self, link: _Link) -> None:
+    def _schedule_retry(self, link: _Link) -> None:
         # Jitter prevents all nodes from reconnecting at the same moment.
-        link.due_s = trio.current_time() + link.delay_ms * (0.5 + self._rng.random() / 2) / 1_000
+        link.retry_at_s = trio.current_time() + link.delay_ms * (0.5 + self._rng.random() / 2) / 1_000
         link.delay_ms = min(2 * link.delay_ms, RECONNECT_MAX_MS)

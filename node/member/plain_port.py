@@ -10,12 +10,12 @@ from typing import Protocol
 
 import trio
 
-from pycluster.node.process.turns import Turns
+from pycluster.node.process.turns import TurnNotifier
 from pycluster.runtime.client_sockets import port_of
 
-BUSY_S = 0.02
+ACTIVE_CLIENT_GRACE_S = 0.02
 """An active client sends its next command within this time, and is disconnected after the reply."""
-PARTING_S = 0.25
+DRAIN_TIMEOUT_S = 0.25
 """How long clients get to read their last replies before a switchover."""
 NO_PORTS: Mapping[int, int] = MappingProxyType({})
 
@@ -32,10 +32,10 @@ class PlainEngine(Protocol):
     def open_plain_port(self) -> None:
         """Start accepting clients."""
 
-    def take_leave(self) -> None:
+    def drain_plain_port(self) -> None:
         """Stop accepting clients, and close each connection after its next reply."""
 
-    def part_with_idle(self) -> None:
+    def close_idle_plain_clients(self) -> None:
         """Close the remaining connections, which are idle."""
 
     def close_plain_port(self) -> None:
@@ -59,13 +59,13 @@ class PlainPort:
     def __init__(
         self,
         engine: PlainEngine,
-        turns: Turns,
+        turns: TurnNotifier,
         descriptors: Sequence[int] = (),
         memcached: Mapping[int, int] = NO_PORTS,
     ) -> None:
         self._engine = engine
         self._turns = turns
-        self._is_held = bool(descriptors)
+        self._has_sockets = bool(descriptors)
         for each in descriptors:
             database = memcached.get(_port_at(each))
             if database is None:
@@ -75,23 +75,26 @@ class PlainPort:
 
     def open(self) -> None:
         """Start serving clients as the primary, including those already in the accept queue."""
-        if self._is_held:
+        if self._has_sockets:
             self._engine.open_plain_port()
 
-    async def part(self) -> None:
+    async def drain(self) -> None:
         """Drain the port before a switchover: reply to the requests already sent, then disconnect the
         clients.
         """
-        if not self._is_held:
+        if not self._has_sockets:
             return
-        for begin, seconds in ((self._engine.take_leave, BUSY_S), (self._engine.part_with_idle, PARTING_S)):
-            begin()
+        for start_phase, seconds in (
+            (self._engine.drain_plain_port, ACTIVE_CLIENT_GRACE_S),
+            (self._engine.close_idle_plain_clients, DRAIN_TIMEOUT_S),
+        ):
+            start_phase()
             with trio.move_on_after(seconds):
-                await self._turns.until(lambda: not self._engine.plain_clients_count)
+                await self._turns.wait_until(lambda: not self._engine.plain_clients_count)
 
     def close(self) -> None:
         """Stop serving clients, because this node is not the primary."""
-        if self._is_held:
+        if self._has_sockets:
             self._engine.close_plain_port()
 
 

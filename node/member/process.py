@@ -11,37 +11,37 @@ import trio
 from pycluster.cluster.messages.known_view import CachedView
 from pycluster.files.view_file import saved_shard_id
 from pycluster.node._engine import EngineError
-from pycluster.node.baseline import present_settings
+from pycluster.node.baseline import current_settings
 from pycluster.node.commands.acl import AclFileCommands
-from pycluster.node.commands.cluster import ClusterCommands, Standing
+from pycluster.node.commands.cluster import ClusterCommands, ClusterState
 from pycluster.node.commands.config import ConfigCommands
-from pycluster.node.commands.meeting import Meeting, ask_supervisor
+from pycluster.node.commands.meeting import MeetCommand, request_from_supervisor
 from pycluster.node.commands.members import MemberCommands
 from pycluster.node.commands.migration import MigrationCommands
 from pycluster.node.commands.replication import ReplicationCommands
 from pycluster.node.commands.sentinel import SentinelCommands, known_address, master_names
-from pycluster.node.commands.server_import import OwnersLink
+from pycluster.node.commands.server_import import ImportCapableLink
 from pycluster.node.commands.slots import SlotCommands
-from pycluster.node.kept_settings import KeptSettings
+from pycluster.node.kept_settings import SettingOverrides
 from pycluster.node.member.bus_link import BusLink
 from pycluster.node.member.common_users import ClusterUsers
 from pycluster.node.member.member import Member
-from pycluster.node.member.parting import Parting
+from pycluster.node.member.parting import ShutdownCoordinator
 from pycluster.node.member.peer_links import PeerLinks, link_path
 from pycluster.node.member.plain_port import PlainPort
 from pycluster.node.member.pubsub_link import NoPubSubLink, PubSubLink
-from pycluster.node.member.switch_news import SwitchNews
-from pycluster.node.member.view_keeper import ViewKeeper
-from pycluster.node.opening import open_member
+from pycluster.node.member.switch_news import SwitchMasterNotifier
+from pycluster.node.member.view_keeper import ViewSaver
+from pycluster.node.opening import create_member_engine
 from pycluster.node.process import loading
 from pycluster.node.process.host_loop import HostLoop
-from pycluster.node.process.listening import ListenError, listen, listen_on_this_host
+from pycluster.node.process.listening import ListenError, listen, listen_local_socket
 from pycluster.node.process.restart_file import RestartFile
-from pycluster.node.process.turns import Turns
-from pycluster.node.replication.data_origin import DataOrigin, left_shards
+from pycluster.node.process.turns import TurnNotifier
+from pycluster.node.replication.data_origin import DataOrigin, former_shards
 from pycluster.node.replication.lease_wait import has_lease
 from pycluster.node.replication.replication import PrimaryLink
-from pycluster.node.replication.shard_copy import ShardCopy
+from pycluster.node.replication.shard_copy import ShardState
 from pycluster.node.replication.slot_export import SlotExport
 from pycluster.node.server import Server, prepare_process
 from pycluster.node.spec import STATUS_UNSAVED, NodeSpec
@@ -101,102 +101,104 @@ async def serve_member(
         ListenError: the port is in use, or the address does not belong to this machine.
         ConfigFileError: the CONFIG REWRITE file has an invalid line.
     """
-    engine, baseline = open_member(spec)
-    is_leased = partial(has_lease, spec.bus_socket.parent, engine.users_text)
-    replication = PrimaryLink(engine, spec.port, clock.new_rng(), run_id=spec.run_id, has_lease=is_leased)
-    turns = Turns()
+    engine, baseline = create_member_engine(spec)
+    holds_lease = partial(has_lease, spec.bus_socket.parent, engine.users_text)
+    replication = PrimaryLink(engine, spec.port, clock.new_rng(), run_id=spec.run_id, has_lease=holds_lease)
+    turns = TurnNotifier()
     plain_port = PlainPort(engine, turns, spec.plain_sockets, spec.memcached_ports)
-    stored = loading.find(engine, spec.directory, is_member=True, left=left_shards(spec.directory))
+    stored = loading.find(engine, spec.directory, is_member=True, former_shards=former_shards(spec.directory))
     origin = DataOrigin(spec.directory, stored, saved_shard_id(spec.directory, spec.node_id))
     written_ms = None if stored is None else stored.written_ms
     export = None if spec.plain_port else SlotExport(engine, turns)
-    copy = ShardCopy(engine, replication, turns, origin, written_ms, part=plain_port.part, export=export)
-    replication.on_change = copy.handle_change
+    shard_state = ShardState(
+        engine, replication, turns, origin, written_ms, drain_clients=plain_port.drain, export=export
+    )
+    replication.on_change = shard_state.handle_change
     if export is not None:
-        export.on_change = copy.handle_change
+        export.on_change = shard_state.handle_change
     replication.stand_by()
-    keeper = ViewKeeper(spec.directory)
-    owners_link = OwnersLink(replication)
-    news = SwitchNews(spec.node_id, engine, partial(master_names, engine), known_address)
+    view_saver = ViewSaver(spec.directory)
+    import_link = ImportCapableLink(replication)
+    switch_notifier = SwitchMasterNotifier(spec.node_id, engine, partial(master_names, engine), known_address)
 
-    def keep(known: CachedView) -> None:
-        keeper.keep(known)
+    def on_new_version(view: CachedView) -> None:
+        view_saver.schedule_save(view)
         if spec.plain_port:
-            news.follow(known)
+            switch_notifier.handle_view(view)
 
-    member = Member(spec, os.getpid(), engine, owners_link, copy, keep, plain_port, export)
+    member = Member(spec, os.getpid(), engine, import_link, shard_state, on_new_version, plain_port, export)
     port = listen(engine, spec.bind, spec.port)
-    listen_on_this_host(engine, spec.bus_socket.parent, port)
-    kept = KeptSettings(spec.directory, baseline)
-    kept.started(present_settings(engine))
-    beside: list[Callable[[], Awaitable[None]]] = [keeper.run]
+    listen_local_socket(engine, spec.bus_socket.parent, port)
+    overrides = SettingOverrides(spec.directory, baseline)
+    overrides.record_startup_adjustments(current_settings(engine))
+    background_tasks: list[Callable[[], Awaitable[None]]] = [view_saver.run]
     pubsub: PubSubLink | None = None
     if spec.plain_port:
-        holder = offer_path(spec.bus_socket.parent, spec.name)
-        beside += [partial(offer, holder, spec.plain_sockets), news.run]
+        offer_socket = offer_path(spec.bus_socket.parent, spec.name)
+        background_tasks += [partial(offer, offer_socket, spec.plain_sockets), switch_notifier.run]
     else:
         peers = PeerLinks(engine, link_path(spec.bus_socket.parent, spec.port), clock.new_rng())
         pubsub = PubSubLink(engine, peers)
-        beside.append(peers.run)
+        background_tasks.append(peers.run)
     users = ClusterUsers(engine, spec.user_versions)
     link = BusLink(
         spec.bus_socket,
         member,
         clock.new_rng(),
         pubsub or NoPubSubLink(),
-        copy,
-        wait_ready=None if export is None else export.wait_taken,
+        shard_state,
+        wait_ready=None if export is None else export.wait_for_target,
         handle_users=users.handle,
     )
-    beside.append(link.run)
+    background_tasks.append(link.run)
 
-    def standing() -> Standing:
-        return member.standing(link.counters)
+    def cluster_state() -> ClusterState:
+        return member.cluster_state(link.counters)
 
-    migrations = MigrationCommands(standing, link.transfer_slots)
+    migrations = MigrationCommands(cluster_state, link.transfer_slots)
     removal = {"t": "RemoveNode", "node": spec.node_id, "is_forced": True}
     members = MemberCommands(
-        standing, engine.dbsize, link, partial(ask_supervisor, spec.bus_socket.parent, removal)
+        cluster_state, engine.dbsize, link, partial(request_from_supervisor, spec.bus_socket.parent, removal)
     )
-    beside += [migrations.run, members.run]
+    background_tasks += [migrations.run, members.run]
     cluster_table = {
-        **ClusterCommands(standing, link.hand_over).table(),
-        **SlotCommands(standing, engine, link.change_slots).table(),
+        **ClusterCommands(cluster_state, link.switch_over).table(),
+        **SlotCommands(cluster_state, engine, link.change_slots).table(),
         **migrations.table(),
         **members.table(),
     }
-    config_table = ConfigCommands(engine, kept).table()
+    config_table = ConfigCommands(engine, overrides).table()
     acl_table, replication_table = AclFileCommands(engine).table(), ReplicationCommands(None).table()
-    meeting_table = Meeting(spec.bus_socket.parent).table()
-    table = {**cluster_table, **meeting_table, **config_table, **acl_table, **replication_table}
+    meet_table = MeetCommand(spec.bus_socket.parent).table()
+    table = {**cluster_table, **meet_table, **config_table, **acl_table, **replication_table}
     if spec.plain_port:
-        table |= {**owners_link.table(), **SentinelCommands(standing, engine).table()}
+        table |= {**import_link.table(), **SentinelCommands(cluster_state, engine).table()}
     core = "" if spec.cpu is None else f", core {spec.cpu}"
     log.info("node %s, run %s%s", spec.node_id, spec.run_id, core)
     loading.begin(engine, stored)
 
-    def follow_settings() -> None:
-        member.follow_settings()
-        copy.handle_change()
+    def apply_settings() -> None:
+        member.apply_settings()
+        shard_state.handle_change()
 
-    restart_file = RestartFile(spec.directory, engine, copy, turns)
+    restart_file = RestartFile(spec.directory, engine, shard_state, turns)
     server = Server(
         engine,
         table,
         replication,
         turns,
-        beside=tuple(beside),
-        when_loaded=(
+        background_tasks=tuple(background_tasks),
+        tasks_after_load=(
             replication.run,
-            copy.run,
-            copy.report_refusals,
-            partial(copy.reachability.run, member.shard_peers, copy.handle_change),
+            shard_state.run,
+            shard_state.report_disk_errors,
+            partial(shard_state.reachability.run, member.shard_peers, shard_state.handle_change),
             restart_file.run,
             *(() if export is None else (export.run,)),
         ),
-        fetch_pubsub=pubsub.fetch if pubsub else lambda: None,
-        cluster=Parting(engine, link, copy, spec.bus_socket.parent),
-        follow_settings=follow_settings,
+        on_pubsub_change=pubsub.handle_engine_changes if pubsub else lambda: None,
+        cluster=ShutdownCoordinator(engine, link, shard_state, spec.bus_socket.parent),
+        on_settings_change=apply_settings,
         host_loop=host_loop,
     )
     return await server.serve(partial(task_status.started, port))

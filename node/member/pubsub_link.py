@@ -26,10 +26,10 @@ from pycluster.cluster.messages.pubsub import (
 from pycluster.cluster.pubsub.interest import chunk_names
 from pycluster.cluster.view import NodeId
 
-PORTIONS_PER_CHECK = 16
+BATCHES_PER_CHECK = 16
 """Request an acknowledgement from the bus after this many batches, even if more follow."""
 
-Portion: TypeAlias = tuple[bool, list[tuple[str, list[bytes], list[bytes]]], bool, int]
+SubscriptionBatch: TypeAlias = tuple[bool, list[tuple[str, list[bytes], list[bytes]]], bool, int]
 
 
 class PubSubEngine(Protocol):
@@ -41,22 +41,22 @@ class PubSubEngine(Protocol):
     def bus_lost(self) -> None:
         """See ``Engine.bus_lost``."""
 
-    def take_subscriptions(self) -> Portion | None:
+    def take_subscriptions(self) -> SubscriptionBatch | None:
         """See ``Engine.take_subscriptions``."""
 
-    def subscriptions_heard(self, number: int) -> None:
-        """See ``Engine.subscriptions_heard``."""
+    def confirm_subscriptions(self, number: int) -> None:
+        """See ``Engine.confirm_subscriptions``."""
 
-    def change_interest(
+    def update_peer_subscriptions(
         self, node_id: str, link: str, topic: str, added: Sequence[bytes], removed: Sequence[bytes]
     ) -> None:
-        """See ``Engine.change_interest``."""
+        """See ``Engine.update_peer_subscriptions``."""
 
-    def renew_interest(self, node_id: str) -> None:
-        """See ``Engine.renew_interest``."""
+    def begin_peer_resync(self, node_id: str) -> None:
+        """See ``Engine.begin_peer_resync``."""
 
-    def complete_interest(self, node_id: str) -> None:
-        """See ``Engine.complete_interest``."""
+    def finish_peer_resync(self, node_id: str) -> None:
+        """See ``Engine.finish_peer_resync``."""
 
 
 class Links(Protocol):
@@ -66,22 +66,22 @@ class Links(Protocol):
     def name(self) -> str:
         """The name of this node's socket."""
 
-    def hear(self, node_id: NodeId, name: str) -> None:
+    def add_node(self, node_id: NodeId, name: str) -> None:
         """Register a node and the socket through which it is reached."""
 
     def link_to(self, node_id: NodeId) -> str | None:
         """Return the name of the socket through which a node is reached, or None if the node is unknown."""
 
-    def want(self, node_id: NodeId) -> None:
+    def ensure_link(self, node_id: NodeId) -> None:
         """Ensure that there is a link to a node, because it has subscribers."""
 
     def forget(self, node_id: NodeId) -> None:
         """Remove a node and its subscriptions."""
 
-    def hear_nobody(self) -> None:
+    def handle_bus_lost(self) -> None:
         """Handle the loss of the bus, after which no nodes are announced."""
 
-    def note_ended(self) -> None:
+    def handle_closed_links(self) -> None:
         """Process the links that the engine reports as closed."""
 
 
@@ -103,42 +103,42 @@ class PubSubLink:
     def __init__(self, engine: PubSubEngine, links: Links) -> None:
         self._engine = engine
         self._links = links
-        self._question: int | None = None
+        self._pending_check: int | None = None
         """The number of the bus's latest `SubscriptionBarrier`, if it is still unacknowledged."""
-        self._something = trio.Event()
+        self._wakeup = trio.Event()
 
-    def fetch(self) -> None:
+    def handle_engine_changes(self) -> None:
         """Handle new subscriptions or closed links in the engine, and wake the sender."""
-        self._links.note_ended()
-        self._something.set()
+        self._links.handle_closed_links()
+        self._wakeup.set()
 
     async def send(self, send: Callable[[object], Awaitable[None]]) -> None:
         """Send all subscriptions to a newly connected bus, then stream changes until cancelled."""
         self._engine.announce_subscriptions()
         try:
             while True:
-                self._something = trio.Event()
-                if not await self._send_some(send):
-                    await self._something.wait()
+                self._wakeup = trio.Event()
+                if not await self._send_pending(send):
+                    await self._wakeup.wait()
         finally:
             # Reset on exit rather than on entry: the next bus may send a check before this method runs again.
-            self._question = None
+            self._pending_check = None
             self._engine.bus_lost()
-            self._links.hear_nobody()
+            self._links.handle_bus_lost()
 
-    async def _send_some(self, send: Callable[[object], Awaitable[None]]) -> bool:
+    async def _send_pending(self, send: Callable[[object], Awaitable[None]]) -> bool:
         """Send pending acknowledgements and updates, followed by a check if needed. Return False if there
         were none.
         """
-        question, self._question = self._question, None
-        if question is not None:
-            await send(SubscriptionBarrierAck(number=question))
+        pending_check, self._pending_check = self._pending_check, None
+        if pending_check is not None:
+            await send(SubscriptionBarrierAck(number=pending_check))
         check = 0
-        for _ in range(PORTIONS_PER_CHECK):
-            portion = self._engine.take_subscriptions()
-            if portion is None:
+        for _ in range(BATCHES_PER_CHECK):
+            batch = self._engine.take_subscriptions()
+            if batch is None:
                 break
-            begins, changes, completes, number = portion
+            begins, changes, completes, number = batch
             if begins:
                 await send(SubscriptionsBegin(link=self._links.name))
             for topic, added, removed in changes:
@@ -152,7 +152,7 @@ class PubSubLink:
                 check = number
         if check:
             await send(SubscriptionBarrier(number=check))
-        return question is not None or check > 0 or portion is not None
+        return pending_check is not None or check > 0 or batch is not None
 
     def handle(self, message: FromBus) -> None:
         """Pass a message from the bus to the engine."""
@@ -162,19 +162,19 @@ class PubSubLink:
                 if link is None:
                     # The node's full subscription list is still to come, and will include these.
                     return
-                self._engine.change_interest(node_id, link, topic.value, added, removed)
+                self._engine.update_peer_subscriptions(node_id, link, topic.value, added, removed)
                 if added:
-                    self._links.want(node_id)
+                    self._links.ensure_link(node_id)
             case PeerListingBegin(node_id=node_id, link=name):
-                self._engine.renew_interest(node_id)
-                self._links.hear(node_id, name)
+                self._engine.begin_peer_resync(node_id)
+                self._links.add_node(node_id, name)
             case PeerListingComplete(node_id=node_id):
-                self._engine.complete_interest(node_id)
+                self._engine.finish_peer_resync(node_id)
             case PeerDisconnected(node_id=node_id):
                 self._links.forget(node_id)
             case SubscriptionBarrier(number=number):
                 # The engine has already applied everything that preceded the check.
-                self._question = number
-                self._something.set()
+                self._pending_check = number
+                self._wakeup.set()
             case SubscriptionBarrierAck(number=number):
-                self._engine.subscriptions_heard(number)
+                self._engine.confirm_subscriptions(number)

@@ -16,11 +16,11 @@ DELAY_S = 1.0
 class Publisher(Protocol):
     """The subset of the engine API that publishes messages."""
 
-    def announce(self, channel: bytes, message: bytes) -> None:
-        """See ``Engine.announce``."""
+    def publish(self, channel: bytes, message: bytes) -> None:
+        """See ``Engine.publish``."""
 
 
-class SwitchNews:
+class SwitchMasterNotifier:
     """Detects a change of primary between successive views and publishes ``+switch-master``.
 
     Args:
@@ -47,15 +47,15 @@ class SwitchNews:
         """The primary that this node replaced, until the event is published."""
         self._wake = trio.Event()
 
-    def follow(self, known: CachedView) -> None:
+    def handle_view(self, view: CachedView) -> None:
         """Check whether the primary has changed in this view."""
-        shard = known.shard(known.node(self._node_id).shard_id)
+        shard = view.shard(view.node(self._node_id).shard_id)
         primary = next((node for node in shard if node.role is Role.PRIMARY), None)
         if primary is None:
             return
-        before, self._primary = self._primary, primary
-        if before is not None and before.node_id != primary.node_id:
-            self._replaced = before if primary.node_id == self._node_id else None
+        old_primary, self._primary = self._primary, primary
+        if old_primary is not None and old_primary.node_id != primary.node_id:
+            self._replaced = old_primary if primary.node_id == self._node_id else None
             self._wake.set()
 
     async def run(self) -> None:
@@ -68,12 +68,13 @@ class SwitchNews:
                 self._publish(self._replaced, self._primary)
                 self._replaced = None
 
-    def _publish(self, before: NodeRecord, now: NodeRecord) -> None:
-        ends = [self._address(node) for node in (before, now)]
-        if not all(ends):
+    def _publish(self, old_primary: NodeRecord, new_primary: NodeRecord) -> None:
+        addresses = [self._address(node) for node in (old_primary, new_primary)]
+        if not all(addresses):
             return
-        places = " ".join(
-            f"{address} {node.plain_port}" for address, node in zip(ends, (before, now), strict=True)
+        endpoints = " ".join(
+            f"{address} {node.plain_port}"
+            for address, node in zip(addresses, (old_primary, new_primary), strict=True)
         )
         for name in self._names():
-            self._engine.announce(CHANNEL, f"{name} {places}".encode())
+            self._engine.publish(CHANNEL, f"{name} {endpoints}".encode())

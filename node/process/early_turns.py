@@ -8,7 +8,7 @@ from types import TracebackType
 from typing import Protocol, Self
 
 from pycluster.node._engine import ControlRequest
-from pycluster.node.process.engine_log import write_engine_lines
+from pycluster.node.process.engine_log import flush_engine_log
 
 TURN_BUDGET_US = 1_000_000
 """A long budget, because the thread must reacquire the GIL after each iteration. An iteration also ends on an
@@ -16,7 +16,7 @@ idle tick or when the ``with`` block exits.
 """
 
 
-class TurningEngine(Protocol):
+class EventLoopEngine(Protocol):
     """The subset of the engine API used here. See ``Engine``."""
 
     @property
@@ -36,7 +36,7 @@ class TurningEngine(Protocol):
         """Stop watching this descriptor."""
 
 
-class EarlyTurns:
+class StartupLoop:
     """Runs the engine in a thread for the duration of a ``with`` block. No other code may use the engine
     meanwhile.
 
@@ -47,17 +47,17 @@ class EarlyTurns:
         on_loaded: Called in the thread as soon as there is nothing left to load.
 
     Attributes:
-        waiting: Control requests that Python has yet to handle.
+        pending_requests: Control requests that Python has yet to handle.
         is_loaded: Whether ``on_loaded`` has been called.
     """
 
-    def __init__(self, engine: TurningEngine, on_loaded: Callable[[], None]) -> None:
-        self.waiting: list[ControlRequest] = []
+    def __init__(self, engine: EventLoopEngine, on_loaded: Callable[[], None]) -> None:
+        self.pending_requests: list[ControlRequest] = []
         self.is_loaded = False
         self._engine = engine
         self._on_loaded = on_loaded
         self._failure: Exception | None = None
-        self._has_ended = False
+        self._is_stopped = False
         self._wake = os.eventfd(0, os.EFD_CLOEXEC)
         self._thread = threading.Thread(target=self._serve, name="early turns", daemon=True)
 
@@ -69,7 +69,7 @@ class EarlyTurns:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._has_ended = True
+        self._is_stopped = True
         os.eventfd_write(self._wake, 1)
         self._thread.join()
         self._engine.unwatch(self._wake)
@@ -78,16 +78,16 @@ class EarlyTurns:
             raise self._failure
 
     def _serve(self) -> None:
-        ready = select.poll()
-        ready.register(self._engine.fileno(), select.POLLIN)
+        poller = select.poll()
+        poller.register(self._engine.fileno(), select.POLLIN)
         try:
-            while not self._has_ended:
+            while not self._is_stopped:
                 if not self.is_loaded and not self._engine.is_loading:
                     self.is_loaded = True
                     self._on_loaded()
-                ready.poll()
-                self.waiting += self._engine.turn(budget_us=TURN_BUDGET_US)
-                write_engine_lines()
+                poller.poll()
+                self.pending_requests += self._engine.turn(budget_us=TURN_BUDGET_US)
+                flush_engine_log()
         except Exception as exc:
             # `__exit__` re-raises the error, which stops the node like any other engine error.
             self._failure = exc

@@ -10,28 +10,28 @@ import attrs
 import trio
 
 from pycluster.node._engine import EngineError
-from pycluster.node.process.turns import Turns
+from pycluster.node.process.turns import TurnNotifier
 
 if TYPE_CHECKING:
     from pycluster.node._engine import PauseReason
 
 log = logging.getLogger(__name__)
 
-LOOK_S = 0.1
+POLL_INTERVAL_S = 0.1
 """How often a saving node checks whether the save is still needed."""
-LINK_S = 5.0
+RECONNECT_TIMEOUT_S = 5.0
 """How long a node whose save failed may take to connect to the new primary."""
 
 
 class Cluster(Protocol):
-    """The cluster operations that a shutdown needs. See ``Parting``."""
+    """The cluster operations that a shutdown needs. See ``ShutdownCoordinator``."""
 
     @property
-    def all_end(self) -> bool:
+    def is_cluster_stopping(self) -> bool:
         """Whether the entire cluster is stopping, in which case only `save` determines what is persisted."""
 
     @property
-    def is_led(self) -> bool:
+    def has_primary(self) -> bool:
         """Whether the shard's primary is determined."""
 
     @property
@@ -40,22 +40,22 @@ class Cluster(Protocol):
         RDB file.
         """
 
-    async def hand_over(self, *, is_patient: bool) -> str:
+    async def switch_over(self, *, wait_for_sync: bool) -> str:
         """Switch over to a replica. Return an error message, or an empty string on success.
 
-        With ``is_patient``, the node keeps serving while a replica syncs.
+        With ``wait_for_sync``, the node keeps serving while a replica syncs.
         """
 
     async def settle(self) -> None:
         """Wait for any change of primary in progress to finish."""
 
-    async def leave(self, *, offset: int, is_kept: bool) -> None:
+    async def leave(self, *, offset: int, is_persisted: bool) -> None:
         """Report this incarnation's final offset to the cluster, and whether its files hold all of its
         data.
         """
 
 
-class EndingEngine(Protocol):
+class ShutdownEngine(Protocol):
     """The subset of the engine API used here. See ``Engine``."""
 
     @property
@@ -67,7 +67,7 @@ class EndingEngine(Protocol):
         """Whether a save is in progress."""
 
     @property
-    def is_aof_beginning(self) -> bool:
+    def is_aof_base_missing(self) -> bool:
         """Whether the AOF still lacks its first base file."""
 
     @property
@@ -103,13 +103,13 @@ class EndingEngine(Protocol):
 
 
 @attrs.frozen(kw_only=True)
-class EndRequest:
+class ShutdownRequest:
     """Shutdown options.
 
     Attributes:
         save: Whether to save all keys first. None saves if save points are configured or no other node has
             the data.
-        force: Exit even if the save fails. :attr:`Ending.has_saved` holds the result.
+        force: Exit even if the save fails. :attr:`Shutdown.has_saved` holds the result.
         now: Do not wait for other nodes, so no switchover happens before the exit.
     """
 
@@ -118,116 +118,120 @@ class EndRequest:
     now: bool = False
 
 
-class _Fate(enum.Enum):
+class _HandoffResult(enum.Enum):
     """The outcome of trying to hand the primary role to another node."""
 
-    ELSEWHERE = enum.auto()
+    PRIMARY_ELSEWHERE = enum.auto()
     """Another node is the primary."""
-    HERE = enum.auto()
+    DATA_ONLY_HERE = enum.auto()
     """This node is still the primary, or may have the only copy of the data."""
     ABORTED = enum.auto()
     """The shutdown was aborted."""
 
 
-class Ending:
-    """The shutdown procedure of one node. :attr:`decided` is set when the process may exit.
+class Shutdown:
+    """The shutdown procedure of one node. :attr:`may_exit` is set when the process may exit.
 
     While its cluster keeps running, a primary exits only after a switchover or after saving its data to a
     file.
     """
 
-    def __init__(self, engine: EndingEngine, turns: Turns, cluster: Cluster | None = None) -> None:
+    def __init__(self, engine: ShutdownEngine, turns: TurnNotifier, cluster: Cluster | None = None) -> None:
         self._cluster = cluster
         self._engine = engine
         self._turns = turns
-        self._waits: set[trio.CancelScope] = set()
+        self._abortable_waits: set[trio.CancelScope] = set()
         self._is_saving = self._has_dump = False
-        self.has_refused = False
+        self.was_refused = False
         """Whether the shutdown was cancelled because the save failed."""
         self.has_saved = True
         """False if the node is exiting without a save that was required."""
-        self.decided = trio.Event()
+        self.may_exit = trio.Event()
 
-    async def begin(self, request: EndRequest) -> bool:
+    async def begin(self, request: ShutdownRequest) -> bool:
         """Shut the node down. Return False if it keeps running because the save failed or the shutdown was
         aborted.
         """
         if self._engine.is_loading:
             # Saving now would overwrite the complete files with partially loaded data.
             request = attrs.evolve(request, save=False, now=True)
-        while not self.decided.is_set():
-            fate = await self._pass_on(request)
-            if fate is _Fate.ABORTED:
+        while not self.may_exit.is_set():
+            handoff = await self._hand_off(request)
+            if handoff is _HandoffResult.ABORTED:
                 return False
-            is_kept = await self._keep(request, fate)
-            if not is_kept and await self._is_elsewhere(request):
-                is_kept, fate = True, _Fate.ELSEWHERE
-            self.has_refused = not (is_kept or request.force or self.decided.is_set())
-            if self.has_refused:
+            is_persisted = await self._persist(request, handoff)
+            if not is_persisted and await self._other_primary_has_data(request):
+                is_persisted, handoff = True, _HandoffResult.PRIMARY_ELSEWHERE
+            self.was_refused = not (is_persisted or request.force or self.may_exit.is_set())
+            if self.was_refused:
                 self._engine.resume_writes("shutdown")
                 return False
             if self._cluster is not None and not request.now:
                 await self._cluster.settle()
-                if fate is _Fate.ELSEWHERE and self._leads:
+                if handoff is _HandoffResult.PRIMARY_ELSEWHERE and self._is_primary:
                     log.info("delaying shutdown: this node is the primary again")
                     continue
-            if not is_kept and not self.decided.is_set():
+            if not is_persisted and not self.may_exit.is_set():
                 log.error("exiting without saving: writes since the last save are lost")
                 self.has_saved = False
             await self._leave()
-            self.decided.set()
+            self.may_exit.set()
         return True
 
-    def hurry(self) -> None:
+    def exit_now(self) -> None:
         """Exit without waiting any longer."""
         self.has_saved = False
-        self.decided.set()
+        self.may_exit.set()
 
     def abort(self) -> bool:
         """Abort the shutdown. Return False if the node is not waiting for replicas."""
-        for wait in self._waits:
+        for wait in self._abortable_waits:
             wait.cancel()
-        return bool(self._waits)
+        return bool(self._abortable_waits)
 
     @property
-    def _leads(self) -> bool:
+    def _is_primary(self) -> bool:
         return bool(self._engine.replication()["role"] == "primary")
 
-    async def _pass_on(self, request: EndRequest) -> _Fate:
+    async def _hand_off(self, request: ShutdownRequest) -> _HandoffResult:
         """Switch over to a replica, or at least let the replicas catch up."""
         if self._cluster is not None and not request.now:
             await self._cluster.settle()
-        if not self._leads:
+        if not self._is_primary:
             # While the shard has no primary, this node may have the only copy of the data.
-            return _Fate.HERE if self._cluster is not None and not self._cluster.is_led else _Fate.ELSEWHERE
+            return (
+                _HandoffResult.DATA_ONLY_HERE
+                if self._cluster is not None and not self._cluster.has_primary
+                else _HandoffResult.PRIMARY_ELSEWHERE
+            )
         if request.now:
-            return _Fate.HERE
+            return _HandoffResult.DATA_ONLY_HERE
         if self._cluster is not None:
             with trio.CancelScope() as wait:
-                self._waits.add(wait)
+                self._abortable_waits.add(wait)
                 try:
-                    problem = await self._cluster.hand_over(is_patient=request.save is not False)
+                    problem = await self._cluster.switch_over(wait_for_sync=request.save is not False)
                 finally:
-                    self._waits.remove(wait)
+                    self._abortable_waits.remove(wait)
             if wait.cancelled_caught:
                 log.info("shutdown aborted, continuing to serve")
-                return _Fate.ABORTED
+                return _HandoffResult.ABORTED
             if not problem:
-                return _Fate.ELSEWHERE
+                return _HandoffResult.PRIMARY_ELSEWHERE
             log.info("cannot switch over to a replica: %s", problem)
-            if self._has_to_be_kept(request):
+            if self._must_persist(request):
                 # The next incarnation loads everything from disk, so there is no need to wait for replicas.
                 self._engine.pause_writes("shutdown")
-                return _Fate.HERE
-        if self._engine.replication()["replicas"] and not await self._replicate():
-            return _Fate.ABORTED
-        return _Fate.HERE
+                return _HandoffResult.DATA_ONLY_HERE
+        if self._engine.replication()["replicas"] and not await self._wait_for_replicas():
+            return _HandoffResult.ABORTED
+        return _HandoffResult.DATA_ONLY_HERE
 
-    def _has_to_be_kept(self, request: EndRequest) -> bool:
+    def _must_persist(self, request: ShutdownRequest) -> bool:
         """Return whether data that only this node has must be persisted, regardless of the `save` setting."""
-        return request.save is None and self._cluster is not None and not self._cluster.all_end
+        return request.save is None and self._cluster is not None and not self._cluster.is_cluster_stopping
 
-    async def _replicate(self) -> bool:
+    async def _wait_for_replicas(self) -> bool:
         """Wait up to ``shutdown-timeout`` for the replicas to catch up. Return False if aborted."""
         timeout_s = int(self._setting("shutdown-timeout"))
         offset = self._engine.pause_writes("shutdown", ends_in_ms=timeout_s * 1_000)
@@ -236,12 +240,12 @@ class Ending:
             return True
         log.info("waiting up to %d s for replicas to catch up", timeout_s)
         with trio.CancelScope() as wait:
-            self._waits.add(wait)
+            self._abortable_waits.add(wait)
             try:
                 with trio.move_on_after(timeout_s):
-                    await self._turns.until(is_replicated)
+                    await self._turns.wait_until(is_replicated)
             finally:
-                self._waits.remove(wait)
+                self._abortable_waits.remove(wait)
         if wait.cancelled_caught:
             log.info("shutdown aborted, continuing to serve")
             self._engine.resume_writes("shutdown")
@@ -249,17 +253,17 @@ class Ending:
             log.warning("not all replicas have caught up")
         return not wait.cancelled_caught
 
-    async def _keep(self, request: EndRequest, fate: _Fate) -> bool:
+    async def _persist(self, request: ShutdownRequest, handoff: _HandoffResult) -> bool:
         """Persist the data if that was requested or is required. Return False on failure."""
         if not await self._complete_append_only_file():
             return False
         if request.save or (request.save is None and self._setting("save")):
             return await self._save(None)
-        is_over = request.save is False or fate is _Fate.ELSEWHERE
-        if is_over or self._has_append_only_file:
+        skip_save = request.save is False or handoff is _HandoffResult.PRIMARY_ELSEWHERE
+        if skip_save or self._has_append_only_file:
             return True
-        if self._cluster is not None and self._has_to_be_kept(request):
-            is_needed = partial(self._has_to_be_kept, request)
+        if self._cluster is not None and self._must_persist(request):
+            is_needed = partial(self._must_persist, request)
             return await self._save(self._cluster.file_name, is_needed=is_needed)
         # If the AOF is enabled, it could not be written and lacks writes that clients saw acknowledged.
         return self._setting("appendonly") != "yes"
@@ -267,21 +271,21 @@ class Ending:
     @property
     def _has_append_only_file(self) -> bool:
         """Whether an append-only file holds all of the data."""
-        is_on = self._setting("appendonly") == "yes" and not self._engine.is_aof_beginning
-        return is_on and self._engine.info("persistence")["aof_last_write_status"] == "ok"
+        is_enabled = self._setting("appendonly") == "yes" and not self._engine.is_aof_base_missing
+        return is_enabled and self._engine.info("persistence")["aof_last_write_status"] == "ok"
 
-    async def _is_elsewhere(self, request: EndRequest) -> bool:
+    async def _other_primary_has_data(self, request: ShutdownRequest) -> bool:
         """Return whether another primary has all of the data, so that a failed save is harmless unless it was
         explicitly requested.
         """
         if self._cluster is None or request.save or request.now:
             return False
-        with trio.move_on_after(LINK_S):
-            while not (self._leads or self._cluster.all_end or self.decided.is_set()):
-                if self._cluster.is_led and self._engine.replication().get("link") == "up":
+        with trio.move_on_after(RECONNECT_TIMEOUT_S):
+            while not (self._is_primary or self._cluster.is_cluster_stopping or self.may_exit.is_set()):
+                if self._cluster.has_primary and self._engine.replication().get("link") == "up":
                     log.warning("exiting without saving: the current primary has all of the data")
                     return True
-                await trio.sleep(LOOK_S)
+                await trio.sleep(POLL_INTERVAL_S)
         return False
 
     async def _complete_append_only_file(self) -> bool:
@@ -291,14 +295,14 @@ class Ending:
         A new AOF, created by ``CONFIG SET appendonly yes`` or after a full sync, is valid only once its base
         is complete. It is completed even with NOSAVE, which applies only to the RDB file.
         """
-        if not self._engine.is_aof_beginning:
+        if not self._engine.is_aof_base_missing:
             return True
         log.info("completing the append-only file before shutdown")
         self._engine.begin_final_rewrite()
-        await self._turns.until(lambda: not self._engine.is_rewriting)
-        if self._engine.is_aof_beginning:
+        await self._turns.wait_until(lambda: not self._engine.is_rewriting)
+        if self._engine.is_aof_base_missing:
             self._engine.resume_writes("shutdown")
-        return not self._engine.is_aof_beginning
+        return not self._engine.is_aof_base_missing
 
     async def _save(self, name: str | None, is_needed: Callable[[], bool] = lambda: True) -> bool:
         """Save all keys with writes blocked. Return False on failure, in which case the node keeps serving.
@@ -314,8 +318,8 @@ class Ending:
                 return False
             self._is_saving = True
         while self._engine.is_saving and is_needed():
-            with trio.move_on_after(LOOK_S):
-                await self._turns.until(lambda: not self._engine.is_saving)
+            with trio.move_on_after(POLL_INTERVAL_S):
+                await self._turns.wait_until(lambda: not self._engine.is_saving)
         if self._engine.is_saving:
             log.info("the entire cluster is stopping, so the save is no longer needed")
             return True
@@ -326,7 +330,9 @@ class Ending:
     async def _leave(self) -> None:
         if self._cluster is not None:
             offset = int(self._engine.replication()["place"][2])
-            await self._cluster.leave(offset=offset, is_kept=self._has_dump or self._has_append_only_file)
+            await self._cluster.leave(
+                offset=offset, is_persisted=self._has_dump or self._has_append_only_file
+            )
 
     def _setting(self, name: str) -> str:
         return self._engine.config_get(name)[name]

@@ -34,7 +34,7 @@ class HostLoop:
 
     def __init__(self) -> None:
         self._wake = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
-        self._calls: deque[Callable[[], object]] = deque()
+        self._callbacks: deque[Callable[[], object]] = deque()
         """Callbacks scheduled by trio."""
         self._poll = select.epoll()
         self._poll.register(self._wake, select.EPOLLIN)
@@ -53,8 +53,8 @@ class HostLoop:
             if self._wake in ready:
                 os.eventfd_read(self._wake)
                 # Callbacks scheduled by these callbacks run after the engine's next iteration.
-                for _ in range(len(self._calls)):
-                    self._calls.popleft()()
+                for _ in range(len(self._callbacks)):
+                    self._callbacks.popleft()()
             if self._turn is not None and len(ready) > (self._wake in ready):
                 self._turn()
         self._poll.close()
@@ -63,31 +63,35 @@ class HostLoop:
         return result
 
     async def serve(
-        self, engine: ServedEngine, turn: Callable[[], None], *, goes_on: Callable[[], bool] = lambda: True
+        self,
+        engine: ServedEngine,
+        turn: Callable[[], None],
+        *,
+        should_continue: Callable[[], bool] = lambda: True,
     ) -> None:
-        """Call ``turn`` whenever the engine has work, as long as ``goes_on`` returns True. Propagates their
+        """Call ``turn`` whenever the engine has work, as long as ``should_continue`` returns True. Propagates their
         exceptions.
         """
         failures: list[BaseException] = []
-        ended = trio.Event()
+        finished = trio.Event()
 
         def guarded() -> None:
             try:
                 turn()
-                if goes_on():
+                if should_continue():
                     return
             except BaseException as exc:
                 # Re-raised in the task, like every other error that stops the node.
                 failures.append(exc)
             self._turn = None
-            ended.set()
+            finished.set()
 
         # Make the engine return from its iteration when trio has work.
         engine.watch(self._wake)
         self._poll.register(engine.fileno(), select.EPOLLIN)
         self._turn = guarded
         try:
-            await ended.wait()
+            await finished.wait()
         finally:
             self._turn = None
             self._poll.unregister(engine.fileno())
@@ -95,6 +99,6 @@ class HostLoop:
         if failures:
             raise failures[0]
 
-    def _call_soon(self, call: Callable[[], Any]) -> None:
-        self._calls.append(call)
+    def _call_soon(self, callback: Callable[[], Any]) -> None:
+        self._callbacks.append(callback)
         os.eventfd_write(self._wake, 1)

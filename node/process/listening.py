@@ -23,7 +23,7 @@ class ListenError(Exception):
         in_use = f"{host} is in use" if port is None else f"port {port} is in use"
         super().__init__(in_use if cause.errno == errno.EADDRINUSE else f"cannot listen on {host}: {reason}")
         self.port, self.reason = port, reason
-        self.place = host if port is None else _with_port(host, port)
+        self.address = host if port is None else _with_port(host, port)
 
 
 def listen(engine: Engine, bind: str, port: int, *, tls: bool = False) -> int:
@@ -46,7 +46,7 @@ def listen(engine: Engine, bind: str, port: int, *, tls: bool = False) -> int:
     except OSError as exc:
         raise ListenError(bind, port, exc) from exc
     missing: dict[str, OSError] = {}
-    clients_wanted = _maxclients(engine)
+    configured_maxclients = _maxclients(engine)
     for host, may_be_missing in addresses.items():
         try:
             port = engine.listen_tls(host, port) if tls else engine.listen(host, port)
@@ -57,14 +57,14 @@ def listen(engine: Engine, bind: str, port: int, *, tls: bool = False) -> int:
             log.info("not listening on %s: %s", host, exc.strerror)
     if len(missing) == len(addresses):
         raise ListenError(bind, port, next(iter(missing.values())))
-    there = ", ".join(_with_port(host, port) for host in addresses if host not in missing)
-    log.info("listening on %s%s", there, " for TLS" if tls else "")
-    if (clients := _maxclients(engine)) < clients_wanted:
+    bound = ", ".join(_with_port(host, port) for host in addresses if host not in missing)
+    log.info("listening on %s%s", bound, " for TLS" if tls else "")
+    if (clients := _maxclients(engine)) < configured_maxclients:
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         text = (
             "maxclients was reduced to %d from %d because the open-file limit is %d; raise it with ulimit -n"
         )
-        log.warning(text, clients, clients_wanted, files)
+        log.warning(text, clients, configured_maxclients, files)
     return port
 
 
@@ -94,7 +94,7 @@ def listen_unix(engine: Engine) -> None:
     log.info("listening on %s", path)
 
 
-def listen_on_this_host(engine: Engine, directory: Path, port: int) -> None:
+def listen_local_socket(engine: Engine, directory: Path, port: int) -> None:
     """Try to listen on the Unix socket that corresponds to `port` in the cluster directory.
 
     If that fails, local clients use TCP like remote ones.

@@ -16,14 +16,14 @@ log = logging.getLogger(__name__)
 
 APPEND_ONLY = "the append-only file"
 
-LOAD_INSTEAD = (
+DUMP_IGNORED_WARNING = (
     "not loading %s: the append-only file takes precedence, and the dump is not known to be newer. "
     "To load the dump, copy it elsewhere, stop the node with SHUTDOWN NOSAVE, remove %s, put the "
     "dump back and start the node"
 )
 
 
-class StoringEngine(Protocol):
+class PersistenceEngine(Protocol):
     """The subset of the engine API that inspects data files. See ``Engine``."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
@@ -33,7 +33,7 @@ class StoringEngine(Protocol):
         """Inspect the append-only file, if there is one."""
 
 
-class Stored(NamedTuple):
+class StoredData(NamedTuple):
     """A data file that a node can load at startup.
 
     Attributes:
@@ -53,93 +53,93 @@ class Stored(NamedTuple):
         """The shard that the data belongs to. Empty if it is unknown or the data is not from a cluster."""
         return "" if self.position is None else self.position[3]
 
-    def has_more_than(self, other: "Stored") -> bool:
+    def is_newer_than(self, other: "StoredData") -> bool:
         """Return whether this data is known to be newer than `other`."""
         if self.position is None or other.position is None:
             return False
         # Imported lazily: a standalone node should start quickly and rarely has anything to compare.
         from pycluster.cluster.copies import ReplicationPosition
 
-        mine, others = (
+        mine, theirs = (
             ReplicationPosition(version=version, replication_id=history, offset=offset)
             for version, history, offset, _ in (self.position, other.position)
         )
         # Without shard versions, offsets under different replication ids are not comparable.
-        is_comparable = mine.replication_id == others.replication_id or bool(mine.version and others.version)
-        return is_comparable and mine.is_ahead_of(others)
+        is_comparable = mine.replication_id == theirs.replication_id or bool(mine.version and theirs.version)
+        return is_comparable and mine.is_ahead_of(theirs)
 
 
 def find(
-    engine: StoringEngine, directory: Path, *, is_member: bool = False, left: Container[str] = ()
-) -> Stored | None:
+    engine: PersistenceEngine, directory: Path, *, is_member: bool = False, former_shards: Container[str] = ()
+) -> StoredData | None:
     """Return the data that a node must load from `directory` at startup, or None if there is none.
 
     The settings determine the file, unless another one is known to be newer. If ``is_member`` is true, the
-    restart file of the previous incarnation is considered too. ``left`` lists shards that the node no longer
+    restart file of the previous incarnation is considered too. ``former_shards`` lists shards that the node no longer
     belongs to; their data is used only as a last resort.
 
     Raises:
         OSError: a file cannot be read.
     """
     settings = engine.config_get("*")
-    dump = _image(directory / settings["dbfilename"])
-    appended, appends = _appended(engine), settings["appendonly"] == "yes"
-    last = _image(directory / RESTART_NAME) if is_member else None
-    if not appends and appended is not None and appended.position is None:
+    dump = _stored_rdb(directory / settings["dbfilename"])
+    aof, is_aof_enabled = _stored_aof(engine), settings["appendonly"] == "yes"
+    restart_file = _stored_rdb(directory / RESTART_NAME) if is_member else None
+    if not is_aof_enabled and aof is not None and aof.position is None:
         log.info("not loading %s: appendonly is no", APPEND_ONLY)
-        appended = None
-    in_order = [last, appended, dump] if appends else [last, dump, appended]
-    found = [each for each in in_order if each is not None]
-    best = newest([each for each in found if each.shard_id not in left] or found)
-    if best is appended is not None and dump is not None:
+        aof = None
+    candidates = [restart_file, aof, dump] if is_aof_enabled else [restart_file, dump, aof]
+    found = [each for each in candidates if each is not None]
+    best = newest([each for each in found if each.shard_id not in former_shards] or found)
+    if best is aof is not None and dump is not None:
         if dump.position is None:
-            log.warning(LOAD_INSTEAD, dump.path, settings["appenddirname"])
+            log.warning(DUMP_IGNORED_WARNING, dump.path, settings["appenddirname"])
         else:
             log.info("not loading %s: it is not newer than %s", dump.path, APPEND_ONLY)
     return best
 
 
-def newest(found: Iterable[Stored]) -> Stored | None:
+def newest(found: Iterable[StoredData]) -> StoredData | None:
     """Return the data with the highest replication position, or the first if positions are not comparable."""
-    best: Stored | None = None
+    best: StoredData | None = None
     for each in found:
-        if best is None or each.has_more_than(best):
+        if best is None or each.is_newer_than(best):
             if best is not None:
                 log.info("%s is newer than %s", each.name, best.name)
             best = each
     return best
 
 
-def begin(engine: Engine, stored: Stored | None) -> None:
+def begin(engine: Engine, stored: StoredData | None) -> None:
     """Start loading the data chosen by :func:`find`. The engine's event loop continues the load.
 
     Raises:
         EngineError: the file cannot be read.
     """
-    appends = engine.config_get("appendonly")["appendonly"] == "yes"
+    is_aof_enabled = engine.config_get("appendonly")["appendonly"] == "yes"
     if stored is not None and stored.path is not None:
         log.info("loading %s, %d bytes", stored.path, stored.path.stat().st_size)
-        if appends:
+        if is_aof_enabled:
             engine.load_aof(dump=stored.path)
         else:
             engine.load_rdb(stored.path)
-    elif stored is not None or appends:
+    elif stored is not None or is_aof_enabled:
         log.info("loading %s", APPEND_ONLY)
         engine.load_aof()
 
 
-def _image(path: Path) -> Stored | None:
+def _stored_rdb(path: Path) -> StoredData | None:
     if not path.is_file():
         return None
-    return Stored(name=path.name, path=path, position=rdb_position(path), written_ms=_written_ms([path]))
+    return StoredData(name=path.name, path=path, position=rdb_position(path), written_ms=_written_ms([path]))
 
 
-def _appended(engine: StoringEngine) -> Stored | None:
+def _stored_aof(engine: PersistenceEngine) -> StoredData | None:
     stored = engine.stored_aof()
     if stored is None:
         return None
     written_ms = _written_ms(stored["files"])
-    return Stored(name=APPEND_ONLY, path=None, position=stored["place"], written_ms=written_ms)
+    return StoredData(name=APPEND_ONLY, path=None, position=stored["place"], written_ms=written_ms)
 
 
 def _written_ms(paths: Iterable[Path]) -> int:
@@ -148,21 +148,21 @@ def _written_ms(paths: Iterable[Path]) -> int:
     return min(max(times, default=0), clock.unix_ms())
 
 
-class Stopwatch:
+class LoadTimer:
     """Logs how many keys were loaded and how long it took."""
 
     def __init__(self) -> None:
         self._started_ms = clock.monotonic_ms()
 
-    def report_to(self, engine: Engine) -> None:
+    def log_result(self, engine: Engine) -> None:
         """Log the result of the finished load."""
-        done = engine.loading_progress()
+        progress = engine.loading_progress()
         elapsed_s = (clock.monotonic_ms() - self._started_ms) / 1_000
         log.info(
             "loaded %d keys in %.1f s; %d keys had expired",
-            done["keys_loaded"],
+            progress["keys_loaded"],
             elapsed_s,
-            done["keys_expired"],
+            progress["keys_expired"],
         )
-        if done["ignored"]:
-            log.warning("skipped %d invalid function libraries", done["ignored"])
+        if progress["ignored"]:
+            log.warning("skipped %d invalid function libraries", progress["ignored"])

@@ -9,7 +9,7 @@ from typing import Any, Protocol
 import trio
 
 from pycluster.node.file_names import RESTART_NAME
-from pycluster.node.process.turns import Turns
+from pycluster.node.process.turns import TurnNotifier
 
 log = logging.getLogger(__name__)
 
@@ -18,7 +18,7 @@ class Engine(Protocol):
     """The subset of the engine API used here. See ``Engine``."""
 
     @property
-    def is_aof_beginning(self) -> bool:
+    def is_aof_base_missing(self) -> bool:
         """Whether the AOF still lacks its first base file."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
@@ -28,7 +28,7 @@ class Engine(Protocol):
         """Return the replication state."""
 
 
-class Copy(Protocol):
+class ShardState(Protocol):
     """The node's local copy of its shard's data."""
 
     changed: trio.Event
@@ -41,14 +41,14 @@ class RestartFile:
     Args:
         directory: The node's directory.
         engine: The node's engine, which must have finished loading before :meth:`run` starts.
-        copy: Signals role changes.
+        shard_state: Signals role changes.
         turns: Used to recheck the engine after each event-loop iteration.
     """
 
-    def __init__(self, directory: Path, engine: Engine, copy: Copy, turns: Turns) -> None:
+    def __init__(self, directory: Path, engine: Engine, shard_state: ShardState, turns: TurnNotifier) -> None:
         self._path = directory / RESTART_NAME
         self._engine = engine
-        self._copy = copy
+        self._shard_state = shard_state
         self._turns = turns
 
     async def run(self) -> None:
@@ -58,13 +58,13 @@ class RestartFile:
         if not self._path.exists():
             return
         # Until then, the next start needs the file, even after a crash.
-        while not self._has_place():
-            changed = self._copy.changed
+        while not self._is_primary_or_synced():
+            changed = self._shard_state.changed
             await changed.wait()
         settings = self._engine.config_get("*")
         try:
             if settings["appendonly"] == "yes":
-                await self._turns.until(lambda: not self._engine.is_aof_beginning)
+                await self._turns.wait_until(lambda: not self._engine.is_aof_base_missing)
                 self._path.unlink()
             elif settings["save"] and self._engine.replication()["role"] == "primary":
                 # Reuse the file as the regular RDB file instead of saving again.
@@ -74,6 +74,6 @@ class RestartFile:
         except OSError as exc:
             log.error("cannot remove %s: %s", self._path, exc)
 
-    def _has_place(self) -> bool:
+    def _is_primary_or_synced(self) -> bool:
         state = self._engine.replication()
         return state["role"] == "primary" or state.get("link") == "up"

@@ -5,26 +5,26 @@ from collections.abc import Callable
 import trio
 
 
-class Turns:
+class TurnNotifier:
     """Wakes the tasks that are waiting for the engine's next event-loop iteration."""
 
     def __init__(self) -> None:
         self._next: trio.Event | None = None
 
     @property
-    def is_awaited(self) -> bool:
+    def has_waiters(self) -> bool:
         """Whether any task is waiting for the next iteration to finish."""
         return self._next is not None
 
-    def turned(self) -> None:
+    def notify(self) -> None:
         """Wake the waiting tasks. Called after each iteration."""
         if self._next is not None:
             self._next.set()
             self._next = None
 
-    async def until(self, is_so: Callable[[], bool]) -> None:
+    async def wait_until(self, predicate: Callable[[], bool]) -> None:
         """Wait until the predicate is true. It is checked after each iteration."""
-        while not is_so():
+        while not predicate():
             if self._next is None:
                 self._next = trio.Event()
             await self._next.wait()

@@ -29,11 +29,11 @@ class Origin(Protocol):
     def handle_shard(self, shard_id: ShardId) -> None:
         """Record that the node belongs to this shard."""
 
-    def handle_whole(self) -> None:
+    def handle_complete_data(self) -> None:
         """Record that the node has a complete copy of its shard's data."""
 
 
-class Stored(Protocol):
+class StoredData(Protocol):
     """The data that a node loads at startup."""
 
     @property
@@ -55,15 +55,15 @@ class DataOrigin:
             moved while it was down.
     """
 
-    def __init__(self, directory: Path, stored: Stored | None, shard_id: ShardId | None = None) -> None:
+    def __init__(self, directory: Path, stored: StoredData | None, shard_id: ShardId | None = None) -> None:
         self._path = directory / ORIGIN_NAME
         moved = _read(self._path)
-        self._left = set() if moved is None else set(moved.left)
-        of_shard = "" if stored is None else stored.shard_id
-        if of_shard:
+        self._former_shards = set() if moved is None else set(moved.former_shards)
+        stored_shard_id = "" if stored is None else stored.shard_id
+        if stored_shard_id:
             # Data from a shard that the node never belonged to was copied here deliberately.
-            self._shard_id = shard_id if shard_id == of_shard else None
-            self.is_foreign = of_shard in self._left
+            self._shard_id = shard_id if shard_id == stored_shard_id else None
+            self.is_foreign = stored_shard_id in self._former_shards
             """Whether the data belongs to another shard."""
         else:
             # A node that has moved may have exited before it saved a view that shows the move.
@@ -74,50 +74,50 @@ class DataOrigin:
     def handle_shard(self, shard_id: ShardId) -> None:
         """Record that the node belongs to this shard."""
         if self._shard_id not in (None, shard_id):
-            self._left = {*self._left, str(self._shard_id)} - {shard_id}
-            self._set(is_foreign=True)
+            self._former_shards = {*self._former_shards, str(self._shard_id)} - {shard_id}
+            self._set_foreign(is_foreign=True)
         self._shard_id = shard_id
 
-    def handle_whole(self) -> None:
+    def handle_complete_data(self) -> None:
         """Record that the node, and any file that it writes from now on, has a complete copy of its shard's
         data.
         """
         if self.is_foreign:
-            self._set(is_foreign=False)
+            self._set_foreign(is_foreign=False)
 
-    def _set(self, *, is_foreign: bool) -> None:
+    def _set_foreign(self, *, is_foreign: bool) -> None:
         # Persist the change before it is reported. It is rare enough for a blocking write.
         self.is_foreign = is_foreign
-        record = {"whole_unix_ms": -1 if is_foreign else clock.unix_ms(), "left": sorted(self._left)}
+        record = {"whole_unix_ms": -1 if is_foreign else clock.unix_ms(), "left": sorted(self._former_shards)}
         try:
             replace_file(self._path, json.dumps(record).encode())
         except OSError as exc:
             log.error("cannot write %s: %s", self._path, exc)
 
 
-def left_shards(directory: Path) -> frozenset[ShardId]:
+def former_shards(directory: Path) -> frozenset[ShardId]:
     """Return the shards that the node has left."""
     moved = _read(directory / ORIGIN_NAME)
-    return frozenset() if moved is None else frozenset(moved.left)
+    return frozenset() if moved is None else frozenset(moved.former_shards)
 
 
-class _Moved(NamedTuple):
+class _MoveRecord(NamedTuple):
     """A node's persistent record of its moves between shards.
 
-    ``left`` lists the shards whose data is now obsolete. ``since_ms`` applies to files without a shard id,
+    ``former_shards`` lists the shards whose data is now obsolete. ``since_ms`` applies to files without a shard id,
     such as those from older versions: files written since then belong to the current shard. It is negative if
     none do yet.
     """
 
     since_ms: int
-    left: tuple[ShardId, ...]
+    former_shards: tuple[ShardId, ...]
 
 
-def _read(path: Path) -> _Moved | None:
+def _read(path: Path) -> _MoveRecord | None:
     """Read the record, or return None if the node has never moved."""
     try:
         record = json.loads(path.read_bytes())
-        return _Moved(int(record["whole_unix_ms"]), tuple(map(str, record.get("left", ()))))
+        return _MoveRecord(int(record["whole_unix_ms"]), tuple(map(str, record.get("left", ()))))
     except FileNotFoundError:
         return None
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as exc:

@@ -13,7 +13,7 @@ import attrs
 import trio
 
 from pycluster.node.answers import CommandError
-from pycluster.node.process.turns import Turns
+from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.replication import PrimaryAddress, PrimaryLink
 
 if TYPE_CHECKING:
@@ -56,11 +56,11 @@ class FailoverRequest:
 class Failover:
     """Executes a node's ``FAILOVER`` commands, one at a time, while :meth:`run` is running."""
 
-    def __init__(self, engine: FailoverEngine, link: PrimaryLink, turns: Turns) -> None:
+    def __init__(self, engine: FailoverEngine, link: PrimaryLink, turns: TurnNotifier) -> None:
         self._engine = engine
         self._link = link
         self._turns = turns
-        self._begun = trio.Event()
+        self._requested = trio.Event()
         self._request: FailoverRequest | None = None
         self._scope = trio.CancelScope()
 
@@ -93,61 +93,61 @@ class Failover:
         self._scope = trio.CancelScope()
         self._engine.set_failover_state("waiting-for-sync")
         self._engine.pause_writes("handover")
-        self._begun.set()
+        self._requested.set()
 
     def abort(self) -> None:
         """Abort the failover and remain the primary. Raises `CommandError` if none is in progress."""
         if not self.is_running:
             raise CommandError("ERR No failover in progress.")
         self._scope.cancel()
-        self._end("cancelled by FAILOVER ABORT")
+        self._finish("cancelled by FAILOVER ABORT")
 
     async def run(self) -> None:
         """Execute failovers until cancelled."""
         while True:
-            await self._begun.wait()
-            self._begun = trio.Event()
+            await self._requested.wait()
+            self._requested = trio.Event()
             if self._request is not None:
                 with self._scope:
-                    await self._carry_out(self._request)
+                    await self._execute(self._request)
 
-    async def _carry_out(self, request: FailoverRequest) -> None:
-        target = await self._find_equal(request)
+    async def _execute(self, request: FailoverRequest) -> None:
+        target = await self._wait_for_caught_up_replica(request)
         if target is None:
-            self._end("no replica caught up before the timeout")
+            self._finish("no replica caught up before the timeout")
             return
         log.info("failing over to %s", target)
         self._engine.set_failover_state("failover-in-progress")
-        refusal = await self._link.hand_over(target)
-        self._end(refusal)
+        error = await self._link.promote_replica(target)
+        self._finish(error)
 
-    async def _find_equal(self, request: FailoverRequest) -> PrimaryAddress | None:
+    async def _wait_for_caught_up_replica(self, request: FailoverRequest) -> PrimaryAddress | None:
         """Wait for a replica to catch up and return it. On timeout, return the forced target or None."""
         found: list[PrimaryAddress] = []
 
         def is_found() -> bool:
             state = self._engine.replication()
-            wanted = request.target and _address(request.target)
+            target_address = request.target and _address(request.target)
             found[:] = [
                 PrimaryAddress(
                     replica["address"].rpartition(":")[0], int(replica["address"].rpartition(":")[2])
                 )
                 for replica in state["replicas"]
-                if replica["offset"] >= state["offset"] and wanted in (None, replica["address"])
+                if replica["offset"] >= state["offset"] and target_address in (None, replica["address"])
             ]
             return bool(found)
 
         timeout_s = float("inf") if request.timeout_ms is None else request.timeout_ms / 1_000
         with trio.move_on_after(timeout_s):
-            await self._turns.until(is_found)
+            await self._turns.wait_until(is_found)
         if found:
             return found[0]
         return request.target if request.force else None
 
-    def _end(self, failure: str | None) -> None:
+    def _finish(self, failure: str | None) -> None:
         if failure is not None:
             log.warning("failover aborted, this node remains the primary: %s", failure)
-            self._link.lead()
+            self._link.become_primary()
         self._request = None
         self._engine.set_failover_state("no-failover")
         self._engine.resume_writes("handover")

@@ -13,20 +13,20 @@ from pycluster.runtime.member_login import IMPOSTOR, INTERNAL_USER, MemberLogin
 LINE_BYTES_MAX = 4_096
 """Maximum length of a reply line from the primary. Valid replies are at most about 70 bytes."""
 
-NOTHING_YET = "?"
+NO_REPLICATION_ID = "?"
 """The replication id that a replica without data sends, together with offset -1."""
 
 
 # Replies to an unauthenticated PING that show that the server is up but requires authentication.
-_LOGIN_WANTED = ("-NOAUTH", "-NOPERM", "-ERR operation not permitted")
-_CANNOT_SAVE = "-MISCONF"
+_AUTH_REQUIRED_ERRORS = ("-NOAUTH", "-NOPERM", "-ERR operation not permitted")
+_MISCONF_ERROR = "-MISCONF"
 """The reply of a server that rejects writes because its disk is full. That makes replicating its data more
 urgent, so the handshake continues.
 """
 LOGIN = "cluster authentication"
-RUN = ("REPLCONF", "pycluster-run")
-SINCE = ("REPLCONF", "pycluster-since")
-LATER = ("-NOMASTERLINK", "-LOADING", "-BUSY", "-MASTERDOWN", "-TRYAGAIN")
+REPLCONF_RUN_ID = ("REPLCONF", "pycluster-run")
+REPLCONF_SINCE = ("REPLCONF", "pycluster-since")
+RETRYABLE_ERRORS = ("-NOMASTERLINK", "-LOADING", "-BUSY", "-MASTERDOWN", "-TRYAGAIN")
 
 
 class HandshakeError(Exception):
@@ -37,12 +37,12 @@ class AccessRefusedError(HandshakeError):
     """The username or password is missing or wrong."""
 
 
-class NotYetError(HandshakeError):
+class NotReadyError(HandshakeError):
     """The primary cannot serve a replica yet, because it is loading or waiting for its own primary."""
 
 
 @attrs.frozen(kw_only=True)
-class Introduction:
+class ReplicaInfo:
     """The parameters that a replica sends in the handshake.
 
     Attributes:
@@ -52,17 +52,17 @@ class Introduction:
         user, password: Credentials for AUTH, which is only sent if there is a password.
         replication_id, offset: The replication id and offset of the replica's data.
         run_id: The replica's run id if it is a cluster node; otherwise empty.
-        hands_over: Send ``PSYNC ... FAILOVER``: this node is the other server's primary and is promoting it.
+        is_failover: Send ``PSYNC ... FAILOVER``: this node is the other server's primary and is promoting it.
     """
 
     listening_port: int = 0
     announced_host: str = ""
     user: str = ""
     password: str = attrs.field(default="", repr=False)
-    replication_id: str = NOTHING_YET
+    replication_id: str = NO_REPLICATION_ID
     offset: int = -1
     run_id: str = ""
-    hands_over: bool = False
+    is_failover: bool = False
 
 
 @attrs.frozen(kw_only=True)
@@ -97,16 +97,16 @@ class Handshake:
     an impostor cannot obtain it.
     """
 
-    def __init__(self, introduction: Introduction, version: str, login: MemberLogin | None = None) -> None:
+    def __init__(self, replica_info: ReplicaInfo, version: str, login: MemberLogin | None = None) -> None:
         if login is not None:
-            introduction = attrs.evolve(introduction, user="", password="")
-        self._introduction = introduction
+            replica_info = attrs.evolve(replica_info, user="", password="")
+        self._replica_info = replica_info
         self._login = login
         self._buffer = bytearray()
-        self._steps = _steps(introduction, version)
+        self._steps = _steps(replica_info, version)
         if login is not None:
             self._steps[0].append(login.question)
-        self._asked: list[str] = []
+        self._pending_commands: list[str] = []
         self._run_id = ""
         self._data_version: int | None = None
         self._version_since = 0
@@ -123,18 +123,18 @@ class Handshake:
             HandshakeError: the handshake failed and the connection is unusable.
         """
         self._buffer += data
-        answers = bytearray()
+        output = bytearray()
         while self.start is None and (line := self._next_line()) is not None:
             # A busy primary sends empty lines as keepalives.
             if line:
-                self._take(line)
-                if self.start is None and not self._asked:
-                    answers += self._next_step()
-        return bytes(answers)
+                self._handle_reply(line)
+                if self.start is None and not self._pending_commands:
+                    output += self._next_step()
+        return bytes(output)
 
     def _next_step(self) -> bytes:
         commands = self._steps.pop(0)
-        self._asked = [_name_of(command) for command in commands]
+        self._pending_commands = [_name_of(command) for command in commands]
         return b"".join(map(pack, commands))
 
     def _next_line(self) -> str | None:
@@ -149,27 +149,27 @@ class Handshake:
 
     @property
     def _waiting_for(self) -> str:
-        return self._asked[0] if self._asked else "nothing"
+        return self._pending_commands[0] if self._pending_commands else "nothing"
 
-    def _take(self, line: str) -> None:
-        asked = self._asked.pop(0)
+    def _handle_reply(self, line: str) -> None:
+        command = self._pending_commands.pop(0)
         if line[0] not in "+-":
-            raise HandshakeError(f"the server's reply to {asked} is not a valid Redis reply: {line!r:.80}")
-        if asked == LOGIN:
-            self._go_on_with_login(line)
-        elif asked == "PSYNC":
-            self._take_start(line)
+            raise HandshakeError(f"the server's reply to {command} is not a valid Redis reply: {line!r:.80}")
+        if command == LOGIN:
+            self._continue_login(line)
+        elif command == "PSYNC":
+            self._handle_psync_reply(line)
         elif line[0] == "-":
-            self._take_error(asked, line)
-        elif asked == " ".join(RUN):
-            self._take_run(line)
-        elif asked == " ".join(SINCE):
-            self._take_since(line)
+            self._handle_error(command, line)
+        elif command == " ".join(REPLCONF_RUN_ID):
+            self._handle_run_id(line)
+        elif command == " ".join(REPLCONF_SINCE):
+            self._handle_version_since(line)
 
-    def _go_on_with_login(self, line: str) -> None:
+    def _continue_login(self, line: str) -> None:
         assert self._login is not None, "a login reply requires a login"
-        if line.startswith(LATER):
-            raise NotYetError(line[1:])
+        if line.startswith(RETRYABLE_ERRORS):
+            raise NotReadyError(line[1:])
         args = self._login.feed(line[1:] if line[0] == "+" else "")
         if args is not None:
             self._steps.insert(0, [args])
@@ -178,46 +178,50 @@ class Handshake:
                 IMPOSTOR if line[0] == "+" else f"the server rejected {LOGIN}: {line[1:]}"
             )
 
-    def _take_run(self, line: str) -> None:
+    def _handle_run_id(self, line: str) -> None:
         """Parse the primary's run id and data version. Older versions reply with just OK."""
         match line.split():
             case [_, run_id, version] if _is_replication_id(run_id) and version.isdecimal():
                 self._run_id, self._data_version = run_id, int(version)
 
-    def _take_since(self, line: str) -> None:
+    def _handle_version_since(self, line: str) -> None:
         """Parse the offset at which the primary's data version took effect."""
         match line.split():
             case [_, offset] if offset.isdecimal():
                 self._version_since = int(offset)
 
-    def _take_error(self, asked: str, line: str) -> None:
+    def _handle_error(self, command: str, line: str) -> None:
         """Handle an error reply. Unknown REPLCONF options are ignored for older servers; fatal errors raise
         `HandshakeError`.
         """
-        if line.startswith(LATER):
-            raise NotYetError(line[1:])
-        if asked == "AUTH":
+        if line.startswith(RETRYABLE_ERRORS):
+            raise NotReadyError(line[1:])
+        if command == "AUTH":
             raise AccessRefusedError(f"the server rejected AUTH: {line[1:]}")
-        if asked == "PING":
-            if line.startswith(_CANNOT_SAVE):
+        if command == "PING":
+            if line.startswith(_MISCONF_ERROR):
                 return
-            if line.startswith(_LOGIN_WANTED) and (self._introduction.password or self._login):
+            if line.startswith(_AUTH_REQUIRED_ERRORS) and (self._replica_info.password or self._login):
                 return
-            kind = AccessRefusedError if line.startswith(_LOGIN_WANTED) else HandshakeError
+            kind = AccessRefusedError if line.startswith(_AUTH_REQUIRED_ERRORS) else HandshakeError
             raise kind(f"the server replied to PING with an error: {line[1:]}")
-        if line.startswith(_LOGIN_WANTED):
+        if line.startswith(_AUTH_REQUIRED_ERRORS):
             raise AccessRefusedError(line[1:])
 
-    def _take_start(self, line: str) -> None:
-        word, *rest = line.split()
-        if word == "+FULLRESYNC" and len(rest) == 2 and rest[1].isdecimal():
+    def _handle_psync_reply(self, line: str) -> None:
+        status, *rest = line.split()
+        if status == "+FULLRESYNC" and len(rest) == 2 and rest[1].isdecimal():
             self._start(full=True, replication_id=rest[0], offset=int(rest[1]))
-        elif word == "+CONTINUE" and len(rest) <= 1 and self._introduction.replication_id != NOTHING_YET:
-            replication_id = rest[0] if rest else self._introduction.replication_id
-            self._start(full=False, replication_id=replication_id, offset=self._introduction.offset)
-        elif line.startswith(LATER):
-            raise NotYetError(line[1:])
-        elif line.startswith(_LOGIN_WANTED):
+        elif (
+            status == "+CONTINUE"
+            and len(rest) <= 1
+            and self._replica_info.replication_id != NO_REPLICATION_ID
+        ):
+            replication_id = rest[0] if rest else self._replica_info.replication_id
+            self._start(full=False, replication_id=replication_id, offset=self._replica_info.offset)
+        elif line.startswith(RETRYABLE_ERRORS):
+            raise NotReadyError(line[1:])
+        elif line.startswith(_AUTH_REQUIRED_ERRORS):
             raise AccessRefusedError(line[1:])
         elif line.startswith("-"):
             raise HandshakeError(f"the server rejected PSYNC: {line[1:]}")
@@ -240,27 +244,27 @@ class Handshake:
         )
 
 
-def _steps(introduction: Introduction, version: str) -> list[list[tuple[str, ...]]]:
+def _steps(replica_info: ReplicaInfo, version: str) -> list[list[tuple[str, ...]]]:
     """Return the handshake commands in pipelined batches. Each batch is sent after all replies to the
     previous one.
     """
-    words: list[tuple[str, ...]] = []
-    if introduction.password:
-        user = (introduction.user,) if introduction.user else ()
-        words.append(("AUTH", *user, introduction.password))
-    if introduction.listening_port:
-        words.append(("REPLCONF", "listening-port", str(introduction.listening_port)))
-    if introduction.announced_host:
-        words.append(("REPLCONF", "ip-address", introduction.announced_host))
-    words.append(("REPLCONF", "capa", "eof", "capa", "psync2", "capa", "xidmprecord"))
-    if introduction.run_id:
-        words.append((*RUN, introduction.run_id))
-        words.append((*SINCE, "0"))
-    words.append(("REPLCONF", "version", version))
+    commands: list[tuple[str, ...]] = []
+    if replica_info.password:
+        user = (replica_info.user,) if replica_info.user else ()
+        commands.append(("AUTH", *user, replica_info.password))
+    if replica_info.listening_port:
+        commands.append(("REPLCONF", "listening-port", str(replica_info.listening_port)))
+    if replica_info.announced_host:
+        commands.append(("REPLCONF", "ip-address", replica_info.announced_host))
+    commands.append(("REPLCONF", "capa", "eof", "capa", "psync2", "capa", "xidmprecord"))
+    if replica_info.run_id:
+        commands.append((*REPLCONF_RUN_ID, replica_info.run_id))
+        commands.append((*REPLCONF_SINCE, "0"))
+    commands.append(("REPLCONF", "version", version))
     # PSYNC takes the offset of the first missing byte, not of the last received one.
-    offset = introduction.offset if introduction.offset < 0 else introduction.offset + 1
-    rest = ("FAILOVER",) if introduction.hands_over else ()
-    return [[("PING",)], words, [("PSYNC", introduction.replication_id, str(offset), *rest)]]
+    offset = replica_info.offset if replica_info.offset < 0 else replica_info.offset + 1
+    rest = ("FAILOVER",) if replica_info.is_failover else ()
+    return [[("PING",)], commands, [("PSYNC", replica_info.replication_id, str(offset), *rest)]]
 
 
 def _name_of(command: Sequence[str]) -> str:

@@ -5,14 +5,14 @@ from contextlib import suppress
 import attrs
 import trio
 
-from pycluster.node.replication.handshake import LATER, HandshakeError, NotYetError
-from pycluster.node.replication.link_stream import LinkStream, SecuringEngine, open_link
-from pycluster.node.replication.member_link import ask_as_member
+from pycluster.node.replication.handshake import RETRYABLE_ERRORS, HandshakeError, NotReadyError
+from pycluster.node.replication.link_stream import LinkStream, TlsEngine, open_link
+from pycluster.node.replication.member_link import send_as_member
 from pycluster.node.replication.replication import PrimaryAddress
 
 
 @attrs.frozen(kw_only=True)
-class Destination:
+class MigrationTarget:
     """The target node of a slot migration, and the version since which the source may write to the slots."""
 
     node: PrimaryAddress
@@ -20,7 +20,7 @@ class Destination:
 
 
 async def open_import_link(
-    engine: SecuringEngine, node: PrimaryAddress, secret: str, number: int, *, silence_max_s: float
+    engine: TlsEngine, node: PrimaryAddress, secret: str, number: int, *, timeout_s: float
 ) -> tuple[LinkStream, bytes]:
     """Connect to the target node, authenticate as a cluster member and identify the import.
 
@@ -28,17 +28,17 @@ async def open_import_link(
 
     Raises:
         EngineError: TLS is enabled but no certificates are configured.
-        NotYetError: the target does not know about the import yet, or is still loading.
+        NotReadyError: the target does not know about the import yet, or is still loading.
         HandshakeError: the target rejects the link.
         OSError, trio.BrokenResourceError: the target is unreachable, or the connection was lost.
-        trio.TooSlowError: the target did not respond within ``silence_max_s``.
+        trio.TooSlowError: the target did not respond within ``timeout_s``.
     """
-    with trio.fail_after(silence_max_s):
-        stream = await open_link(engine, node.host, node.port, is_member=True, neighbour=node.neighbour)
+    with trio.fail_after(timeout_s):
+        stream = await open_link(engine, node.host, node.port, is_member=True, local_peer=node.local_peer)
         try:
-            line, received = await ask_as_member(stream, secret, ("CLUSTER", "IMPORTLINK", str(number)))
-            if line.startswith(LATER):
-                raise NotYetError(line[1:])
+            line, received = await send_as_member(stream, secret, ("CLUSTER", "IMPORTLINK", str(number)))
+            if line.startswith(RETRYABLE_ERRORS):
+                raise NotReadyError(line[1:])
             if line != "+OK":
                 raise HandshakeError(f"unexpected reply to CLUSTER IMPORTLINK: {line!r:.80}")
         except BaseException:

@@ -15,9 +15,9 @@ from pycluster.files.lease_page import read_page
 from pycluster.runtime import clock
 
 NO_LEASE = "this host is still waiting for a lease from the voters"
-LOOK_FIRST_S = 0.01
-LOOK_LATER_S = 0.2
-USUAL_S = 2.0
+FAST_POLL_S = 0.01
+SLOW_POLL_S = 0.2
+EXPECTED_WAIT_S = 2.0
 """How long a starting or joining host normally needs at most to get its lease."""
 
 
@@ -26,24 +26,24 @@ def has_lease(directory: Path, users_text: Callable[[], bytes]) -> bool:
     `OSError`.
     """
     until_ms, _text = read_page(directory)
-    return until_ms is None or clock.boottime_ms() < until_ms or _is_open(users_text())
+    return until_ms is None or clock.boottime_ms() < until_ms or _is_auth_disabled(users_text())
 
 
-def _is_open(users_text: bytes) -> bool:
+def _is_auth_disabled(users_text: bytes) -> bool:
     """Return whether the default user is the only user and needs no password."""
     lines = users_text.splitlines()
     return len(lines) == 1 and {b"on", b"nopass"} <= {*lines[0].split(b" ")}
 
 
-async def wait_for_lease(is_there: Callable[[], bool], on_late: Callable[[], None]) -> None:
+async def wait_for_lease(holds_lease: Callable[[], bool], on_late: Callable[[], None]) -> None:
     """Wait until the host holds a lease. Calls ``on_late`` if that takes unusually long."""
-    with trio.move_on_after(USUAL_S):
-        await _look(is_there, LOOK_FIRST_S)
+    with trio.move_on_after(EXPECTED_WAIT_S):
+        await _poll_until(holds_lease, FAST_POLL_S)
         return
     on_late()
-    await _look(is_there, LOOK_LATER_S)
+    await _poll_until(holds_lease, SLOW_POLL_S)
 
 
-async def _look(is_there: Callable[[], bool], interval_s: float) -> None:
-    while not is_there():  # noqa: ASYNC110 - shared memory has no change notification
+async def _poll_until(holds_lease: Callable[[], bool], interval_s: float) -> None:
+    while not holds_lease():  # noqa: ASYNC110 - shared memory has no change notification
         await trio.sleep(interval_s)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 
 import trio
 
-from pycluster.node.replication.unix_link import Neighbour
+from pycluster.node.replication.unix_link import LocalPeer
 
 if TYPE_CHECKING:
     from pycluster.node._engine import TlsLink
@@ -16,13 +16,13 @@ if TYPE_CHECKING:
 RECORDS_BYTES = 64 * 1024
 
 
-class SecuringEngine(Protocol):
+class TlsEngine(Protocol):
     """The subset of the engine API that provides TLS. See ``Engine``."""
 
     def connect_tls(self, host: str) -> "TlsLink":
         """Start a client TLS session."""
 
-    def secure(self, fd: int, tls: "TlsLink") -> None:
+    def attach_tls(self, fd: int, tls: "TlsLink") -> None:
         """Attach a TLS session to a connection."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
@@ -51,10 +51,10 @@ class LinkStream(trio.abc.AsyncResource):
         """Whether this is a Unix socket connection, on which the peer sees no IP address."""
         return self.socket.family == AF_UNIX
 
-    def hand_over(self, engine: SecuringEngine) -> None:
+    def transfer_tls(self, engine: TlsEngine) -> None:
         """Pass the TLS session to the engine. Call this just before the engine takes over the socket."""
         if self._tls is not None:
-            engine.secure(self.socket.fileno(), self._tls)
+            engine.attach_tls(self.socket.fileno(), self._tls)
 
     async def aclose(self) -> None:
         """Close the connection."""
@@ -72,9 +72,9 @@ class LinkStream(trio.abc.AsyncResource):
         if self._tls is None:
             return bytes(await self._stream.receive_some(max_bytes))
         while records := await self._stream.receive_some(RECORDS_BYTES):
-            data, answer = self._tls.decrypt(records)
-            if answer:
-                await self._stream.send_all(answer)
+            data, response = self._tls.decrypt(records)
+            if response:
+                await self._stream.send_all(response)
             if problem := self._tls.problem:
                 raise trio.BrokenResourceError(f"TLS: {problem}")
             if data:
@@ -83,7 +83,7 @@ class LinkStream(trio.abc.AsyncResource):
 
 
 async def open_link(
-    engine: SecuringEngine, host: str, port: int, *, is_member: bool, neighbour: Neighbour | None = None
+    engine: TlsEngine, host: str, port: int, *, is_member: bool, local_peer: LocalPeer | None = None
 ) -> LinkStream:
     """Connect to another server over TCP, or to a node on the same host over its Unix socket.
 
@@ -94,12 +94,12 @@ async def open_link(
         EngineError: TLS is enabled but no certificates are configured.
         OSError: the server is unreachable.
     """
-    if neighbour is not None and (stream := neighbour.connect()) is not None:
+    if local_peer is not None and (stream := local_peer.connect()) is not None:
         return LinkStream(stream)
     stream = await trio.open_tcp_stream(host, port)
     setting = "tls-cluster" if is_member else "tls-replication"
-    is_secured = engine.config_get(setting)[setting] == "yes"
-    if is_secured and not (is_member and _is_on_own_host(stream)):
+    uses_tls = engine.config_get(setting)[setting] == "yes"
+    if uses_tls and not (is_member and _is_on_own_host(stream)):
         return LinkStream(stream, engine.connect_tls(host))
     return LinkStream(stream)
 

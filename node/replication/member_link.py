@@ -8,7 +8,7 @@ RECEIVE_BYTES = 4_096
 LINE_BYTES_MAX = 4_096
 
 
-async def ask_as_member(stream: LinkStream, secret: str, command: Args) -> tuple[str, bytes]:
+async def send_as_member(stream: LinkStream, secret: str, command: Args) -> tuple[str, bytes]:
     """Authenticate as a cluster member and send a command.
 
     Returns the reply line and any bytes received after it.
@@ -21,16 +21,16 @@ async def ask_as_member(stream: LinkStream, secret: str, command: Args) -> tuple
     args: Args | None = login.question
     while args is not None:
         await stream.send_all(pack(args))
-        line, received = await _line(stream, received)
+        line, received = await _read_line(stream, received)
         args = login.feed(line[1:] if line.startswith("+") else "")
     if not login.is_let_in:
         refusal = f"the server rejected {LOGIN}: {line!r:.80}"
         raise HandshakeError(refusal if line.startswith("-") else IMPOSTOR)
     await stream.send_all(pack(command))
-    return await _line(stream, received)
+    return await _read_line(stream, received)
 
 
-async def _line(stream: LinkStream, received: bytes) -> tuple[str, bytes]:
+async def _read_line(stream: LinkStream, received: bytes) -> tuple[str, bytes]:
     """Read one line, and return it with the bytes that follow it."""
     while b"\r\n" not in received:
         data = await stream.receive_some(RECEIVE_BYTES)

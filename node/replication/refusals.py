@@ -4,7 +4,7 @@ promotion.
 
 from typing import Protocol
 
-INSISTS = "stop-writes-on-bgsave-error"
+STOP_WRITES_SETTING = "stop-writes-on-bgsave-error"
 
 
 class Engine(Protocol):
@@ -17,14 +17,14 @@ class Engine(Protocol):
         """Return the fields of INFO."""
 
 
-def reason_to_refuse(engine: Engine) -> str:
+def write_rejection_reason(engine: Engine) -> str:
     """Return why writes would fail with MISCONF, based on the last disk writes, or an empty string if they
     would not.
     """
-    written = engine.info("persistence")
-    if written["aof_last_write_status"] == "err":
+    persistence = engine.info("persistence")
+    if persistence["aof_last_write_status"] == "err":
         return "it cannot write its append-only file"
-    if written["rdb_last_bgsave_status"] != "err" or not engine.config_get("save")["save"]:
+    if persistence["rdb_last_bgsave_status"] != "err" or not engine.config_get("save")["save"]:
         return ""
-    insists = engine.config_get(INSISTS)[INSISTS] == "yes"
-    return "it could not save its data" if insists else ""
+    stops_writes = engine.config_get(STOP_WRITES_SETTING)[STOP_WRITES_SETTING] == "yes"
+    return "it could not save its data" if stops_writes else ""

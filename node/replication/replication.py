@@ -18,18 +18,18 @@ import trio
 
 from pycluster.node._engine import EngineError
 from pycluster.node.replication.handshake import (
-    NOTHING_YET,
+    NO_REPLICATION_ID,
     Handshake,
     HandshakeError,
-    Introduction,
-    NotYetError,
+    NotReadyError,
+    ReplicaInfo,
     SyncStart,
 )
 from pycluster.node.replication.lease_wait import NO_LEASE, wait_for_lease
-from pycluster.node.replication.link_stream import LinkStream, SecuringEngine, open_link
-from pycluster.node.replication.link_trouble import LinkTrouble
-from pycluster.node.replication.not_run import NotRun
-from pycluster.node.replication.unix_link import Neighbour
+from pycluster.node.replication.link_stream import LinkStream, TlsEngine, open_link
+from pycluster.node.replication.link_trouble import LinkErrorTracker
+from pycluster.node.replication.not_run import ApplyFailures
+from pycluster.node.replication.unix_link import LocalPeer
 from pycluster.runtime import clock, logs
 from pycluster.runtime.member_login import new_login
 
@@ -41,7 +41,7 @@ RETRY_MAX_MS = 1_000
 STABLE_LINK_MS = 5_000
 """If a link stayed up for this long, it is considered stable and the reconnect backoff is reset."""
 RECEIVE_BYTES = 64 * 1024
-STANDS_STILL = (
+REPLICATION_STOPPED = (
     "replication from %s has stopped, because a full sync did not help: %s. The data replicated so "
     "far is kept; run REPLICAOF with the same address to retry"
 )
@@ -54,24 +54,24 @@ class PrimaryAddress:
     """The address of a primary.
 
     If ``is_member`` is set, the node authenticates with the cluster secret. A primary with the node's own IP
-    address may be a ``neighbour`` on the same host.
+    address may be a ``local_peer`` on the same host.
     """
 
     host: str
     port: int
     is_member: bool = attrs.field(default=False, eq=False)
-    neighbour: Neighbour | None = attrs.field(default=None, eq=False)
+    local_peer: LocalPeer | None = attrs.field(default=None, eq=False)
 
     @property
-    def is_of_another_host(self) -> bool:
+    def is_remote_member(self) -> bool:
         """Whether the primary is a cluster node that does not run on this host."""
-        return self.is_member and (self.neighbour is None or self.neighbour.pid is None)
+        return self.is_member and (self.local_peer is None or self.local_peer.pid is None)
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
-class FollowingEngine(SecuringEngine, Protocol):
+class ReplicaEngine(TlsEngine, Protocol):
     """The subset of the engine API that replication uses. See ``Engine``."""
 
     @property
@@ -91,7 +91,7 @@ class FollowingEngine(SecuringEngine, Protocol):
     def become_primary(self) -> None:
         """Stop replicating and become a primary."""
 
-    def follow(
+    def attach_primary_link(
         self,
         fd: int,
         *,
@@ -107,14 +107,14 @@ class FollowingEngine(SecuringEngine, Protocol):
     def replication(self) -> Mapping[str, Any]:
         """Return the replication state."""
 
-    def set_link_problem(self, problem: str) -> None:
+    def set_link_error(self, problem: str) -> None:
         """Set the link error that INFO reports."""
 
     def config_get(self, pattern: str) -> dict[str, str]:
         """Return the settings that match a glob pattern."""
 
 
-class HandOver:
+class PendingPromotion:
     """A pending ``PSYNC ... FAILOVER`` request to a replica, and its result."""
 
     def __init__(self) -> None:
@@ -142,7 +142,7 @@ class PrimaryLink:
 
     def __init__(
         self,
-        engine: FollowingEngine,
+        engine: ReplicaEngine,
         listening_port: int,
         rng: random.Random,
         on_change: Callable[[], None] = lambda: None,
@@ -156,20 +156,20 @@ class PrimaryLink:
         self._rng = rng
         self.on_change = on_change
         self._primary: PrimaryAddress | None = None
-        self._leads = True
-        self._hand_over: HandOver | None = None
+        self._is_primary = True
+        self._pending_promotion: PendingPromotion | None = None
         self._changed = trio.Event()
         self._down: trio.Event | None = None
         self._down_reason = ""
-        self._linked_run: str | None = None
+        self._linked_run_id: str | None = None
         self._is_synced = True
-        self._trouble = LinkTrouble(engine.set_link_problem)
-        self._not_run = NotRun()
+        self._errors = LinkErrorTracker(engine.set_link_error)
+        self._apply_failures = ApplyFailures()
 
     @property
-    def linked_run(self) -> str | None:
+    def linked_run_id(self) -> str | None:
         """The connected primary's run id. Empty if it did not report one, and None if there is no link."""
-        return self._linked_run
+        return self._linked_run_id
 
     @property
     def primary(self) -> PrimaryAddress | None:
@@ -177,52 +177,52 @@ class PrimaryLink:
         return self._primary
 
     @property
-    def stands_still(self) -> bool:
+    def is_stopped(self) -> bool:
         """Whether replication has stopped because the primary sends commands that this node cannot
         execute.
         """
-        return self._not_run.is_final
+        return self._apply_failures.has_given_up
 
-    def follow(self, primary: PrimaryAddress, *, anew: bool = False) -> None:
+    def replicate_from(self, primary: PrimaryAddress, *, retry_if_stopped: bool = False) -> None:
         """Replicate from `primary`. If it is unchanged, the existing link is kept. Raises `EngineError`.
 
-        With ``anew``, a link that has stopped is retried with a full sync.
+        With ``retry_if_stopped``, a link that has stopped is retried with a full sync.
         """
         if primary != self._primary:
             self._set_primary(primary)
-        elif anew and self.stands_still:
+        elif retry_if_stopped and self.is_stopped:
             self._set_primary(primary)
-            self._not_run.needs_all = True
+            self._apply_failures.needs_full_sync = True
 
-    async def hand_over(self, replica: PrimaryAddress) -> str | None:
+    async def promote_replica(self, replica: PrimaryAddress) -> str | None:
         """Promote one of this node's replicas and replicate from it. Return its rejection reason, or None on
         success.
         """
-        self._hand_over = hand_over = HandOver()
+        self._pending_promotion = promotion = PendingPromotion()
         try:
             self._set_primary(replica)
-            await hand_over.decided.wait()
-            return hand_over.refusal
+            await promotion.decided.wait()
+            return promotion.refusal
         finally:
-            self._hand_over = None
+            self._pending_promotion = None
 
     def stand_by(self) -> None:
         """Stop replicating and reject PSYNC with NOMASTERLINK until a primary is known. Raises
         `EngineError`.
         """
-        if self._leads or self._primary is not None:
+        if self._is_primary or self._primary is not None:
             self._engine.set_primary("", 0)
-            self._leads = False
-            self._change(None)
+            self._is_primary = False
+            self._switch_primary(None)
 
-    def lead(self) -> None:
+    def become_primary(self) -> None:
         """Stop replicating and become a primary. Raises `EngineError`."""
-        if not self._leads:
+        if not self._is_primary:
             self._engine.become_primary()
-            self._leads = True
-            self._change(None)
+            self._is_primary = True
+            self._switch_primary(None)
 
-    def fetch_events(self) -> None:
+    def handle_events(self) -> None:
         """Handle the engine's replication events. Called after an event-loop iteration that produced any."""
         for event, *details in self._engine.take_events():
             if event == "link-down" and self._down is not None:
@@ -230,16 +230,16 @@ class PrimaryLink:
                 self._down.set()
                 self.on_change()
             elif event == "not-run":
-                self._not_run.note(" ".join(details))
+                self._apply_failures.record(" ".join(details))
             elif event in ("synced", "counting-changed", "export-changed"):
                 if event == "synced":
                     self._is_synced = True
-                    self._not_run.note_synced()
+                    self._apply_failures.record_synced()
                 self.on_change()
             elif event == "promoted":
                 log.info("promoted to primary by the former primary's FAILOVER")
-                self._leads = True
-                self._change(None)
+                self._is_primary = True
+                self._switch_primary(None)
 
     async def run(self) -> None:
         """Maintain the link until cancelled."""
@@ -247,57 +247,59 @@ class PrimaryLink:
             changed, primary = self._changed, self._primary
             async with trio.open_nursery() as tasks:
                 if primary is not None:
-                    tasks.start_soon(self._keep_following, primary)
+                    tasks.start_soon(self._maintain_link, primary)
                 await changed.wait()
                 tasks.cancel_scope.cancel()
 
     def _set_primary(self, primary: PrimaryAddress) -> None:
         self._engine.set_primary(primary.host, primary.port)
-        self._leads = False
-        self._change(primary)
+        self._is_primary = False
+        self._switch_primary(primary)
 
-    def _change(self, primary: PrimaryAddress | None) -> None:
-        logs.set_role(is_replica=not self._leads)
-        self._trouble.end()
-        self._not_run = NotRun()
+    def _switch_primary(self, primary: PrimaryAddress | None) -> None:
+        logs.set_role(is_replica=not self._is_primary)
+        self._errors.reset()
+        self._apply_failures = ApplyFailures()
         self._primary = primary
         self._changed.set()
         self._changed = trio.Event()
 
-    async def _keep_following(self, primary: PrimaryAddress) -> None:
+    async def _maintain_link(self, primary: PrimaryAddress) -> None:
         delay_ms = RETRY_FIRST_MS
-        may_follow = self._has_lease if primary.is_of_another_host else lambda: True
-        say_why = partial(self._trouble.note, f"cannot replicate from {primary}: {NO_LEASE}", logging.INFO)
+        may_replicate = self._has_lease if primary.is_remote_member else lambda: True
+        report_no_lease = partial(
+            self._errors.record_error, f"cannot replicate from {primary}: {NO_LEASE}", logging.INFO
+        )
         while True:
             started_ms = clock.monotonic_ms()
             try:
-                await wait_for_lease(may_follow, say_why)
-                introduction = self._introduction(primary)
+                await wait_for_lease(may_replicate, report_no_lease)
+                replica_info = self._replica_info(primary)
                 secret = self._engine.secret if primary.is_member else ""
                 stream, start = await connect(
                     primary,
-                    introduction,
-                    silence_max_s=self._timeout_s,
+                    replica_info,
+                    timeout_s=self._timeout_s,
                     secret=secret,
                     engine=self._engine,
                 )
-                if not may_follow():
+                if not may_replicate():
                     # The host lost its lease during the handshake.
                     await stream.aclose()
-                    raise NotYetError(NO_LEASE)
-                if self._hand_over is not None:
-                    self._hand_over.decided.set()
-                reason = await self._follow(stream, start, primary)
+                    raise NotReadyError(NO_LEASE)
+                if self._pending_promotion is not None:
+                    self._pending_promotion.decided.set()
+                reason = await self._run_link(stream, start, primary)
             except (EngineError, HandshakeError, OSError, trio.BrokenResourceError, trio.TooSlowError) as exc:
-                reason = reason_of(exc)
-                if self._hand_over is not None and isinstance(exc, HandshakeError):
-                    self._hand_over.refuse(reason)
-                level = logging.INFO if isinstance(exc, NotYetError | OSError) else logging.WARNING
-                self._trouble.note(f"cannot replicate from {primary}: {reason}", level)
+                reason = describe_error(exc)
+                if self._pending_promotion is not None and isinstance(exc, HandshakeError):
+                    self._pending_promotion.refuse(reason)
+                level = logging.INFO if isinstance(exc, NotReadyError | OSError) else logging.WARNING
+                self._errors.record_error(f"cannot replicate from {primary}: {reason}", level)
             else:
-                self._trouble.note(f"lost the connection to primary {primary}: {reason}")
-                if self.stands_still:
-                    self._trouble.note(STANDS_STILL % (primary, reason), logging.ERROR)
+                self._errors.record_error(f"lost the connection to primary {primary}: {reason}")
+                if self.is_stopped:
+                    self._errors.record_error(REPLICATION_STOPPED % (primary, reason), logging.ERROR)
                     await trio.sleep_forever()
                 if clock.monotonic_ms() - started_ms >= STABLE_LINK_MS:
                     delay_ms = RETRY_FIRST_MS
@@ -305,7 +307,7 @@ class PrimaryLink:
             await trio.sleep(delay_ms * (0.5 + self._rng.random() / 2) / 1_000)
             delay_ms = min(2 * delay_ms, RETRY_MAX_MS)
 
-    async def _follow(self, stream: LinkStream, start: SyncStart, primary: PrimaryAddress) -> str:
+    async def _run_link(self, stream: LinkStream, start: SyncStart, primary: PrimaryAddress) -> str:
         """Pass the socket to the engine, wait until the link goes down and return the reason."""
         # The engine duplicates the socket. Close the original, or the primary would not notice when the link
         # closes.
@@ -314,11 +316,11 @@ class PrimaryLink:
                 # The primary has just changed, and this task is about to be cancelled.
                 return "the primary has changed"
             # Flush any pending events, which belong to an earlier link.
-            self.fetch_events()
+            self.handle_events()
             self._down = trio.Event()
             self._is_synced = not start.full
-            stream.hand_over(self._engine)
-            self._engine.follow(
+            stream.transfer_tls(self._engine)
+            self._engine.attach_primary_link(
                 connection.fileno(),
                 replication_id=start.replication_id,
                 offset=start.offset,
@@ -327,40 +329,40 @@ class PrimaryLink:
                 data_version=start.data_version,
                 version_since=start.version_since,
             )
-            self._linked_run = start.run_id
+            self._linked_run_id = start.run_id
         kind = "full sync" if start.full else "partial resync"
-        self._trouble.note_link(f"replicating from {primary} at offset {start.offset}: {kind}", kind)
+        self._errors.record_connected(f"replicating from {primary} at offset {start.offset}: {kind}", kind)
         self.on_change()
         try:
-            await self._wait_until(self._down)
-            self._trouble.has_lost_sync |= not self._is_synced
+            await self._wait_for_link_down(self._down)
+            self._errors.has_failed_full_sync |= not self._is_synced
             return self._down_reason
         finally:
             self._down = None
-            self._linked_run = None
+            self._linked_run_id = None
 
-    async def _wait_until(self, down: trio.Event) -> None:
-        while self._trouble.is_on:
+    async def _wait_for_link_down(self, down: trio.Event) -> None:
+        while self._errors.is_failing:
             with trio.move_on_after(STABLE_LINK_MS / 1_000):
                 await down.wait()
                 return
-            if self._is_synced or not self._trouble.has_lost_sync:
-                self._trouble.end()
+            if self._is_synced or not self._errors.has_failed_full_sync:
+                self._errors.reset()
         await down.wait()
 
-    def _introduction(self, primary: PrimaryAddress) -> Introduction:
+    def _replica_info(self, primary: PrimaryAddress) -> ReplicaInfo:
         # Read the credentials on every attempt, because CONFIG SET may have changed them.
         user, password = self._setting("primaryuser"), self._setting("primaryauth")
-        state, needs_all = self._engine.replication(), self._not_run.needs_all
-        return Introduction(
+        state, needs_full_sync = self._engine.replication(), self._apply_failures.needs_full_sync
+        return ReplicaInfo(
             listening_port=int(self._setting("replica-announce-port")) or self._listening_port,
             announced_host=self._setting("replica-announce-ip"),
             user=user,
             password=password,
-            replication_id=NOTHING_YET if needs_all else state["replication_id"],
-            offset=-1 if needs_all else state["offset"],
+            replication_id=NO_REPLICATION_ID if needs_full_sync else state["replication_id"],
+            offset=-1 if needs_full_sync else state["offset"],
             run_id=self._run_id,
-            hands_over=self._hand_over is not None,
+            is_failover=self._pending_promotion is not None,
         )
 
     @property
@@ -373,11 +375,11 @@ class PrimaryLink:
 
 async def connect(
     primary: PrimaryAddress,
-    introduction: Introduction,
+    replica_info: ReplicaInfo,
     *,
-    silence_max_s: float,
+    timeout_s: float,
     secret: str = "",
-    engine: SecuringEngine | None = None,
+    engine: TlsEngine | None = None,
 ) -> tuple[LinkStream, SyncStart]:
     """Connect to a primary and perform the replication handshake.
 
@@ -389,30 +391,30 @@ async def connect(
         EngineError: TLS is enabled but no certificates are configured.
         HandshakeError: the primary rejects this replica.
         OSError, trio.BrokenResourceError: the primary is unreachable, or the connection was lost.
-        trio.TooSlowError: the primary sent nothing for ``silence_max_s``.
+        trio.TooSlowError: the primary sent nothing for ``timeout_s``.
     """
-    with trio.fail_after(silence_max_s):
+    with trio.fail_after(timeout_s):
         stream = (
             LinkStream(await trio.open_tcp_stream(primary.host, primary.port))
             if engine is None
             else await open_link(
-                engine, primary.host, primary.port, is_member=primary.is_member, neighbour=primary.neighbour
+                engine, primary.host, primary.port, is_member=primary.is_member, local_peer=primary.local_peer
             )
         )
-    if stream.is_over_unix and not introduction.announced_host:
-        introduction = attrs.evolve(introduction, announced_host=primary.host)
+    if stream.is_over_unix and not replica_info.announced_host:
+        replica_info = attrs.evolve(replica_info, announced_host=primary.host)
     try:
         login = new_login(secret) if secret else None
-        handshake = Handshake(introduction, REPLICA_VERSION, login)
+        handshake = Handshake(replica_info, REPLICA_VERSION, login)
         await stream.send_all(handshake.begin())
         while handshake.start is None:
-            with trio.fail_after(silence_max_s):
+            with trio.fail_after(timeout_s):
                 data = await stream.receive_some(RECEIVE_BYTES)
             if not data:
                 raise HandshakeError("the server closed the connection")
-            answer = handshake.feed(data)
-            if answer:
-                await stream.send_all(answer)
+            response = handshake.feed(data)
+            if response:
+                await stream.send_all(response)
     except BaseException:
         with suppress(OSError):
             stream.socket.close()
@@ -420,13 +422,13 @@ async def connect(
     return stream, handshake.start
 
 
-def reason_of(error: BaseException) -> str:
+def describe_error(error: BaseException) -> str:
     """Return a short description of a link error."""
     if isinstance(error, trio.TooSlowError):
         return "timed out"
     if isinstance(error, OSError) and isinstance(error.__cause__, ExceptionGroup):
         # Trio's error only reports that all addresses failed. The actual reason is in its cause.
-        return reason_of(error.__cause__.exceptions[0])
+        return describe_error(error.__cause__.exceptions[0])
     if isinstance(error, OSError) and error.strerror:
         # Prefer `os.strerror`, because some messages repeat the address. Name resolution errors do not use
         # errno values.

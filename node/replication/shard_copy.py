@@ -15,10 +15,10 @@ import trio
 from pycluster.cluster.charter.charter import RunId
 from pycluster.cluster.messages.runs import ExportDirective, ExportReport, NodeDirective, ReplicationState
 from pycluster.cluster.view import ShardId
-from pycluster.node.process.turns import Turns
+from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.data_origin import Origin
 from pycluster.node.replication.reachability import Reachability
-from pycluster.node.replication.refusals import reason_to_refuse
+from pycluster.node.replication.refusals import write_rejection_reason
 from pycluster.runtime import clock
 
 if TYPE_CHECKING:
@@ -27,13 +27,13 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 NO_FAILOVER = "cluster-replica-no-failover"
-REFUSALS_S = 1.0
+DISK_CHECK_INTERVAL_S = 1.0
 """How often a node checks for disk write errors. If it has any, another node is soon promoted."""
-STREAM_QUIET_S = 0.02
+STREAM_IDLE_S = 0.02
 """A replication stream that is idle for this long is considered drained, even without EOF."""
 
 
-class CopyingEngine(Protocol):
+class ShardEngine(Protocol):
     """The subset of the engine API used here. See ``Engine``."""
 
     def replication(self) -> Mapping[str, Any]:
@@ -57,7 +57,7 @@ class CopyingEngine(Protocol):
     def set_in_sync_replicas(self, in_sync_set: Sequence[str], next: Sequence[str] | None = None) -> None:
         """Set the replicas whose acknowledgements confirm a write."""
 
-    def is_confirmed_by(self, runs: Sequence[str]) -> bool:
+    def is_confirmed_by(self, run_ids: Sequence[str]) -> bool:
         """Return whether enough of these incarnations have every confirmed write."""
 
     def pause_writes(self, reason: "PauseReason") -> int:
@@ -67,7 +67,7 @@ class CopyingEngine(Protocol):
         """End the pause for `reason`."""
 
 
-class Exporting(Protocol):
+class SlotExporter(Protocol):
     """Exports slots to another shard. See ``SlotExport``."""
 
     def handle_directive(self, directive: ExportDirective) -> None:
@@ -77,18 +77,18 @@ class Exporting(Protocol):
         """Return the export's progress."""
 
 
-class StandingBy(Protocol):
+class ReplicationLink(Protocol):
     """The node's replication link to its primary."""
 
     @property
-    def linked_run(self) -> RunId | None:
+    def linked_run_id(self) -> RunId | None:
         """The connected primary's run id. Empty if it did not report one, and None if there is no link."""
 
     def stand_by(self) -> None:
         """Stop replicating."""
 
 
-class ShardCopy:
+class ShardState:
     """Reports the node's replication state, and executes directives while :meth:`run` is running.
 
     Args:
@@ -97,51 +97,51 @@ class ShardCopy:
         turns: Used to recheck the engine after each event-loop iteration.
         origin: Tracks which shard the data came from.
         written_ms: When the files that the node loads were last modified, or None if there are none.
-        part: Called before writes are paused, to disconnect clients that cannot be redirected.
+        drain_clients: Called before writes are paused, to disconnect clients that cannot be redirected.
         export: Exports slots to other shards. None on a node without slots.
     """
 
     def __init__(
         self,
-        engine: CopyingEngine,
-        link: StandingBy,
-        turns: Turns,
+        engine: ShardEngine,
+        link: ReplicationLink,
+        turns: TurnNotifier,
         origin: Origin,
         written_ms: int | None = None,
-        part: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
-        export: Exporting | None = None,
+        drain_clients: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
+        export: SlotExporter | None = None,
     ) -> None:
         self._export = export
-        self._part = part
+        self._drain_clients = drain_clients
         self._origin = origin
         self._engine = engine
         self._link = link
         self._turns = turns
         self._written_ms = written_ms
         self._is_linked = False
-        self._is_loaded = self._leads = False
+        self._is_loaded = self._is_primary = False
         self._primary_run_id: RunId | None = None
         self._entry_version = 0
         self._shard_id = ""
         self._in_sync_set: tuple[RunId, ...] = ()
-        self._sealed = 0
-        self._paused = 0
-        self._copies: tuple[RunId, ...] = ()
+        self._fence_version = 0
+        self._pause_version = 0
+        self._next_in_sync_set: tuple[RunId, ...] = ()
         self._directive: NodeDirective | None = None
-        self._wanted = trio.Event()
+        self._directive_received = trio.Event()
         self.reachability = Reachability()
         self.changed = trio.Event()
         """Set, and then replaced, when the result of :meth:`data` may have changed."""
 
     @property
-    def is_sealed(self) -> bool:
+    def is_fenced(self) -> bool:
         """Whether the node is fenced, so that it must not replicate from any primary."""
-        return bool(self._sealed)
+        return bool(self._fence_version)
 
     @property
     def is_settled(self) -> bool:
         """Whether the shard has a primary and no failover or switchover is in progress."""
-        return self._primary_run_id is not None and not (self._sealed or self._paused)
+        return self._primary_run_id is not None and not (self._fence_version or self._pause_version)
 
     def data(self) -> ReplicationState | None:
         """Return the replication state to report to the bus, or None while files are loading."""
@@ -152,8 +152,8 @@ class ShardCopy:
         if self._origin.is_foreign:
             # The data is from another shard, so report no replication position.
             return ReplicationState(
-                fence_version=self._sealed,
-                pause_version=self._paused,
+                fence_version=self._fence_version,
+                pause_version=self._pause_version,
                 entry_version=self._entry_version,
                 is_syncing=is_syncing,
                 probe=probe,
@@ -166,13 +166,13 @@ class ShardCopy:
             data_version=data_version,
             keys_count=self._engine.dbsize(),
             written_unix_ms=self._written_ms,
-            fence_version=self._sealed,
-            pause_version=self._paused,
-            caught_up_set=self._copies,
+            fence_version=self._fence_version,
+            pause_version=self._pause_version,
+            caught_up_set=self._next_in_sync_set,
             supports_migration=self._export is not None,
             export=None if self._export is None else self._export.report(),
             entry_version=self._entry_version,
-            write_error=reason_to_refuse(self._engine),
+            write_error=write_rejection_reason(self._engine),
             no_failover=self._engine.config_get(NO_FAILOVER)[NO_FAILOVER] == "yes",
             up_to_date_replicas=tuple(state["counting"]) if state["role"] == "primary" else (),
             is_syncing=is_syncing,
@@ -183,24 +183,24 @@ class ShardCopy:
         """Report the new state after the replication link went up or down, loading finished or settings
         changed.
         """
-        self._follow_link()
-        self._report()
+        self._update_from_link()
+        self._notify_changed()
 
-    def _follow_link(self) -> None:
+    def _update_from_link(self) -> None:
         is_linked = self._engine.replication().get("link") == "up"
         # If the link is to an incarnation other than the cluster map's primary, that incarnation has reported
         # its own data version.
-        is_linked_to_primary = is_linked and self._link.linked_run in ("", self._primary_run_id)
-        if self._is_loaded and (self._leads or is_linked_to_primary):
+        is_linked_to_primary = is_linked and self._link.linked_run_id in ("", self._primary_run_id)
+        if self._is_loaded and (self._is_primary or is_linked_to_primary):
             self._engine.set_data_version(self._entry_version, self._shard_id)
         if is_linked and not self._is_linked:
-            self._origin.handle_whole()
+            self._origin.handle_complete_data()
         if self._is_linked and not is_linked:
             # The data in memory is now newer than the files that it was loaded from.
             self._written_ms = clock.unix_ms()
         self._is_linked = is_linked
 
-    def _report(self) -> None:
+    def _notify_changed(self) -> None:
         self.changed.set()
         self.changed = trio.Event()
 
@@ -214,7 +214,7 @@ class ShardCopy:
             self.reachability.request(directive.probe)
             return
         self._directive = directive
-        self._wanted.set()
+        self._directive_received.set()
 
     def handle_entry(
         self, entry_version: int, primary_run_id: RunId | None, in_sync_set: Sequence[RunId]
@@ -227,36 +227,36 @@ class ShardCopy:
         ):
             return
         if entry_version > self._entry_version:
-            self._copies = ()
+            self._next_in_sync_set = ()
             self._engine.set_in_sync_replicas(in_sync_set)
         self._primary_run_id, self._entry_version, self._in_sync_set = (
             primary_run_id,
             entry_version,
             tuple(in_sync_set),
         )
-        if entry_version > self._sealed:
-            self._sealed = 0
+        if entry_version > self._fence_version:
+            self._fence_version = 0
         # Only report: the link may still be to the previous primary. `handle_role` is called after it is
         # switched.
-        self._report()
+        self._notify_changed()
 
-    def handle_role(self, shard_id: ShardId, *, leads: bool) -> None:
+    def handle_role(self, shard_id: ShardId, *, is_primary: bool) -> None:
         """Record the node's shard and whether it is the primary. Data from any other shard becomes
         obsolete.
         """
-        was_foreign, self._leads, self._shard_id = self._origin.is_foreign, leads, shard_id
+        was_foreign, self._is_primary, self._shard_id = self._origin.is_foreign, is_primary, shard_id
         self._engine.set_shard(shard_id)
         self._origin.handle_shard(shard_id)
-        if leads:
-            self._origin.handle_whole()
-        self._follow_link()
+        if is_primary:
+            self._origin.handle_complete_data()
+        self._update_from_link()
         if self._origin.is_foreign is not was_foreign:
             self.handle_change()
 
     def end_pause(self, entry_version: int) -> None:
         """Resume or redirect paused clients if the cluster map has a later version of the shard's entry."""
-        if self._paused and entry_version > self._paused:
-            self._paused = 0
+        if self._pause_version and entry_version > self._pause_version:
+            self._pause_version = 0
             self._engine.resume_writes("handover")
 
     async def run(self) -> None:
@@ -264,25 +264,25 @@ class ShardCopy:
         self._is_loaded = True
         self.handle_change()
         while True:
-            await self._wanted.wait()
-            self._wanted = trio.Event()
+            await self._directive_received.wait()
+            self._directive_received = trio.Event()
             directive, self._directive = self._directive, None
             if directive is None:
                 continue
-            if directive.proposed_in_sync_set and directive.proposed_in_sync_set != self._copies:
-                await self._widen(directive.proposed_in_sync_set)
+            if directive.proposed_in_sync_set and directive.proposed_in_sync_set != self._next_in_sync_set:
+                await self._extend_in_sync_set(directive.proposed_in_sync_set)
             if (
                 directive.pause_version
-                and directive.pause_version != self._paused
+                and directive.pause_version != self._pause_version
                 and directive.pause_version >= self._entry_version
             ):
-                await self._part()
+                await self._drain_clients()
                 # The cluster map may have changed in the meantime.
                 if directive.pause_version >= self._entry_version:
-                    self._paused = directive.pause_version
+                    self._pause_version = directive.pause_version
                     self._engine.pause_writes("handover")
-            if directive.fence_version and directive.fence_version != self._sealed:
-                await self._run_stream(directive.until_offset)
+            if directive.fence_version and directive.fence_version != self._fence_version:
+                await self._drain_stream(directive.until_offset)
                 if (
                     directive.until_offset
                     and int(self._engine.replication()["offset"]) < directive.until_offset
@@ -291,27 +291,27 @@ class ShardCopy:
                     continue
                 # The cluster map may have changed in the meantime.
                 if directive.fence_version >= self._entry_version:
-                    self._sealed = directive.fence_version
+                    self._fence_version = directive.fence_version
                     self._link.stand_by()
             self.handle_change()
 
-    async def report_refusals(self) -> None:
+    async def report_disk_errors(self) -> None:
         """Report whenever disk errors start or stop blocking writes, until cancelled."""
-        known = ""
+        last_reason = ""
         while True:
-            reason = reason_to_refuse(self._engine)
-            if reason != known:
-                known = reason
+            reason = write_rejection_reason(self._engine)
+            if reason != last_reason:
+                last_reason = reason
                 self.handle_change()
-            await trio.sleep(REFUSALS_S)
+            await trio.sleep(DISK_CHECK_INTERVAL_S)
 
-    async def _widen(self, replicas: tuple[RunId, ...]) -> None:
+    async def _extend_in_sync_set(self, replicas: tuple[RunId, ...]) -> None:
         """Also require acknowledgements from these replicas, and wait until they have every previously
         confirmed write.
         """
         entry_version = self._entry_version
         self._engine.set_in_sync_replicas(self._in_sync_set, replicas)
-        await self._turns.until(
+        await self._turns.wait_until(
             lambda: (
                 self._engine.is_confirmed_by(replicas)
                 or self._directive is not None
@@ -319,20 +319,20 @@ class ShardCopy:
             )
         )
         if self._entry_version == entry_version and self._engine.is_confirmed_by(replicas):
-            self._copies = replicas
+            self._next_in_sync_set = replicas
 
-    async def _run_stream(self, reach: int) -> None:
-        """Apply the primary's stream up to the offset `reach`, or until it is idle if `reach` is 0."""
+    async def _drain_stream(self, until_offset: int) -> None:
+        """Apply the primary's stream up to the offset `until_offset`, or until it is idle if `until_offset` is 0."""
         offset = -1
 
-        def is_there() -> bool:
+        def is_drained() -> bool:
             state = self._engine.replication()
-            return state.get("link") != "up" or (reach > 0 and int(state["offset"]) >= reach)
+            return state.get("link") != "up" or (until_offset > 0 and int(state["offset"]) >= until_offset)
 
-        while not is_there():
-            now = int(self._engine.replication()["offset"])
-            if now == offset and not reach:
+        while not is_drained():
+            current_offset = int(self._engine.replication()["offset"])
+            if current_offset == offset and not until_offset:
                 return
-            offset = now
-            with trio.move_on_after(STREAM_QUIET_S):
-                await self._turns.until(is_there)
+            offset = current_offset
+            with trio.move_on_after(STREAM_IDLE_S):
+                await self._turns.wait_until(is_drained)

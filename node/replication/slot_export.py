@@ -15,31 +15,31 @@ from pycluster.cluster.messages.runs import ExportDirective, ExportReport
 from pycluster.cluster.slots import are_within, bitmap
 from pycluster.cluster.view import NodeRecord
 from pycluster.node._engine import EngineError
-from pycluster.node.process.turns import Turns
-from pycluster.node.replication.handshake import HandshakeError, NotYetError
-from pycluster.node.replication.import_link import Destination, open_import_link
-from pycluster.node.replication.link_stream import LinkStream, SecuringEngine
-from pycluster.node.replication.replication import PrimaryAddress, reason_of
+from pycluster.node.process.turns import TurnNotifier
+from pycluster.node.replication.handshake import HandshakeError, NotReadyError
+from pycluster.node.replication.import_link import MigrationTarget, open_import_link
+from pycluster.node.replication.link_stream import LinkStream, TlsEngine
+from pycluster.node.replication.replication import PrimaryAddress, describe_error
 
 if TYPE_CHECKING:
     from pycluster.node._engine import ExportState
 
 log = logging.getLogger(__name__)
 
-REPORT_S = 0.05
+REPORT_INTERVAL_S = 0.05
 """How often progress is reported to the coordinator. Completion is reported immediately."""
 
-TAKEN_S = 0.5
+TARGET_READY_TIMEOUT_S = 0.5
 """How long paused clients wait at most for the target to learn that it owns the slots. This normally takes
 milliseconds.
 """
 
-AGAIN_S = 0.01
-PATIENCE_S = 10.0
+RETRY_INTERVAL_S = 0.01
+CONNECT_TIMEOUT_S = 10.0
 """How long to keep retrying while the target does not know about the import yet."""
 
 
-class ExportingEngine(SecuringEngine, Protocol):
+class ExportEngine(TlsEngine, Protocol):
     """The subset of the engine API that exports slots. See ``Engine``."""
 
     @property
@@ -70,35 +70,35 @@ class SlotExport:
         turns: Used to recheck the engine after each event-loop iteration.
     """
 
-    def __init__(self, engine: ExportingEngine, turns: Turns) -> None:
+    def __init__(self, engine: ExportEngine, turns: TurnNotifier) -> None:
         self._engine = engine
         self._turns = turns
         self.on_change: Callable[[], None] = lambda: None
         """Called when there is new progress to report."""
         self._directive: ExportDirective | None = None
-        self._destinations: Mapping[int, Destination] = {}
+        self._destinations: Mapping[int, MigrationTarget] = {}
         self._number: int | None = None
-        self._sent: ExportDirective | None = None
-        self._is_begun = False
-        self._paused = 0
-        self._problem = ""
+        self._active_directive: ExportDirective | None = None
+        self._is_started = False
+        self._pause_version = 0
+        self._error = ""
         self._changed = trio.Event()
 
     def report(self) -> ExportReport | None:
         """Return the export's progress, or None if there is no export."""
-        if self._number is None or not (self._is_begun or self._problem):
+        if self._number is None or not (self._is_started or self._error):
             return None
-        state = self._engine.export_state() if self._is_begun else None
+        state = self._engine.export_state() if self._is_started else None
         if state is None:
             # The export ends as soon as the cluster map change is applied on this node.
-            return ExportReport(import_id=self._number, problem=self._problem or "the export has ended")
+            return ExportReport(import_id=self._number, problem=self._error or "the export has ended")
         return ExportReport(
             import_id=self._number,
             keys_total=state["keys_total"],
             keys_sent=state["keys_sent"],
             bytes_behind=state["bytes_behind"],
-            pause_version=self._paused,
-            is_caught_up=state["is_level"] and self._paused > 0,
+            pause_version=self._pause_version,
+            is_caught_up=state["is_level"] and self._pause_version > 0,
             problem=state["problem"] or "",
         )
 
@@ -107,7 +107,7 @@ class SlotExport:
         self._directive = directive
         self._handle_change()
 
-    def handle_imports(self, destinations: Mapping[int, Destination]) -> None:
+    def handle_imports(self, destinations: Mapping[int, MigrationTarget]) -> None:
         """Apply the pending imports of slots that this incarnation owns. The engine must already have the new
         topology.
         """
@@ -118,16 +118,20 @@ class SlotExport:
                 self._end()
             self._handle_change()
 
-    async def wait_taken(self, update: TopologyUpdate) -> None:
+    async def wait_for_target(self, update: TopologyUpdate) -> None:
         """Wait until this view delta may be applied.
 
         If the delta assigns the paused slots to the target, the target must apply it first, or it would
         redirect clients back here. The target closes the connection once it serves the slots.
         """
-        directive = self._sent
-        if self._paused and directive is not None and any(_has(node, directive) for node in update.nodes):
-            with trio.move_on_after(TAKEN_S):
-                await self._turns.until(self._is_closed)
+        directive = self._active_directive
+        if (
+            self._pause_version
+            and directive is not None
+            and any(_took_over_slots(node, directive) for node in update.nodes)
+        ):
+            with trio.move_on_after(TARGET_READY_TIMEOUT_S):
+                await self._turns.wait_until(self._is_closed)
 
     async def run(self) -> None:
         """Export the requested slots until cancelled."""
@@ -136,7 +140,7 @@ class SlotExport:
             if directive is None or directive.import_id not in self._destinations:
                 await self._changed.wait()
                 continue
-            self._number, self._sent = directive.import_id, directive
+            self._number, self._active_directive = directive.import_id, directive
             async with trio.open_nursery() as tasks:
                 tasks.start_soon(self._send, directive, self._destinations[directive.import_id].node)
                 while directive.import_id in self._destinations:
@@ -145,17 +149,17 @@ class SlotExport:
             # Deliberately skipped on shutdown: paused writes would execute here although the slots may have
             # moved.
             self._end()
-            self._number = self._sent = None
-            self._paused, self._problem = 0, ""
-            log.info("migration of slots %s has ended", _text(directive))
+            self._number = self._active_directive = None
+            self._pause_version, self._error = 0, ""
+            log.info("migration of slots %s has ended", _format_slots(directive))
             self._directive = None if self._directive is directive else self._directive
             self.on_change()
 
     def _end(self) -> None:
         """Stop the export, if any, and resume writes."""
-        if self._is_begun:
+        if self._is_started:
             self._engine.end_export()
-            self._is_begun = False
+            self._is_started = False
 
     def _is_closed(self) -> bool:
         state = self._engine.export_state()
@@ -163,19 +167,19 @@ class SlotExport:
 
     def _handle_change(self) -> None:
         """Synchronously pause or resume writes as directed, then wake the export task."""
-        known = None if self._number is None else self._destinations.get(self._number)
-        if known is not None and self._is_begun:
-            if self._paused and known.since > self._paused:
+        destination = None if self._number is None else self._destinations.get(self._number)
+        if destination is not None and self._is_started:
+            if self._pause_version and destination.since > self._pause_version:
                 self._engine.resume_slots()
-                self._paused = 0
+                self._pause_version = 0
             directive = self._directive
             if (
                 directive is not None
                 and directive.import_id == self._number
-                and directive.pause_version == known.since
+                and directive.pause_version == destination.since
             ):
                 self._engine.pause_slots()
-                self._paused = directive.pause_version
+                self._pause_version = directive.pause_version
         self._changed.set()
         self._changed = trio.Event()
 
@@ -184,43 +188,43 @@ class SlotExport:
             stream, received = await self._connect(directive, node)
             try:
                 slots = bitmap(directive.slots)
-                stream.hand_over(self._engine)
+                stream.transfer_tls(self._engine)
                 self._engine.export_slots(stream.socket.fileno(), slots=slots, received=received)
             finally:
                 # The engine has duplicated the socket.
                 stream.socket.close()
         except (EngineError, HandshakeError, OSError, trio.BrokenResourceError, trio.TooSlowError) as exc:
-            self._problem = f"cannot migrate the slots to {node}: {reason_of(exc)}"
-            log.warning("%s", self._problem)
+            self._error = f"cannot migrate the slots to {node}: {describe_error(exc)}"
+            log.warning("%s", self._error)
             self.on_change()
             return
-        self._is_begun = True
-        log.info("migrating slots %s to %s", _text(directive), node)
+        self._is_started = True
+        log.info("migrating slots %s to %s", _format_slots(directive), node)
         self._handle_change()
         while True:
             self.on_change()
-            await trio.sleep(REPORT_S)
+            await trio.sleep(REPORT_INTERVAL_S)
 
     async def _connect(self, directive: ExportDirective, node: PrimaryAddress) -> tuple[LinkStream, bytes]:
         """Connect to the target, retrying because it may learn of the import slightly later than this
         node.
         """
-        end = trio.current_time() + PATIENCE_S
+        deadline = trio.current_time() + CONNECT_TIMEOUT_S
         while True:
             try:
                 return await open_import_link(
-                    self._engine, node, self._engine.secret, directive.import_id, silence_max_s=PATIENCE_S
+                    self._engine, node, self._engine.secret, directive.import_id, timeout_s=CONNECT_TIMEOUT_S
                 )
-            except NotYetError:
-                if trio.current_time() >= end:
+            except NotReadyError:
+                if trio.current_time() >= deadline:
                     raise
-            await trio.sleep(AGAIN_S)
+            await trio.sleep(RETRY_INTERVAL_S)
 
 
-def _has(node: NodeRecord, directive: ExportDirective) -> bool:
+def _took_over_slots(node: NodeRecord, directive: ExportDirective) -> bool:
     """Return whether `node` is another node that owns the exported slots."""
     return node.node_id != directive.incarnation.node_id and are_within(directive.slots, node.slots)
 
 
-def _text(directive: ExportDirective) -> str:
+def _format_slots(directive: ExportDirective) -> str:
     return " ".join(map(str, directive.slots))

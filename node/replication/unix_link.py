@@ -18,7 +18,7 @@ links fall back to TCP if ``net.core.wmem_max`` is lower.
 
 
 @attrs.frozen(kw_only=True)
-class Neighbour:
+class LocalPeer:
     """A node that may be on this host, located through its process record and its Unix socket."""
 
     node_id: NodeId
@@ -41,10 +41,14 @@ class Neighbour:
         link = socket.socket(socket.AF_UNIX)
         link.setblocking(False)
         link.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
-        is_roomy = link.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) >= SEND_BUFFER_BYTES
+        has_large_buffer = link.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) >= SEND_BUFFER_BYTES
         # Verify the listener's pid: the socket may belong to another process, such as an earlier cluster in
         # this directory.
-        if is_roomy and link.connect_ex(os.fspath(self.socket_path)) == 0 and listening_pid(link) == self.pid:
+        if (
+            has_large_buffer
+            and link.connect_ex(os.fspath(self.socket_path)) == 0
+            and listening_pid(link) == self.pid
+        ):
             return trio.SocketStream(trio.socket.from_stdlib_socket(link))
         link.close()
         return None

@@ -30,7 +30,7 @@ class ServedEngine:
             node_id=digit * 40,
             run_id=digit * 40,
         )
-        self._engine.admit(SECRET)
+        self._engine.set_secret(SECRET)
         self.port = self._engine.listen(HOST, 0)
         self._calls: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
         self._ours, self._theirs = socket.socketpair()

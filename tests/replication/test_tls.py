@@ -63,7 +63,7 @@ def test_slots_move_by_tls(authority: Authority) -> None:
             assert answers == b"+OK\r\n" * 2
             slots = bitmap(MOVED)
             fd = connection.fileno()
-            source.call(lambda engine: engine.secure(fd, link))
+            source.call(lambda engine: engine.attach_tls(fd, link))
             source.call(lambda engine: engine.export_slots(fd, slots=slots, received=b""))
         source.call(lambda engine: engine.pause_slots())
 

@@ -46,7 +46,7 @@ class DumpFile:
                 raise BackupError(f"{self._name} cannot be read: {exc}") from exc
             yield from records
             if self._splitter.done:
-                self.trailing_bytes += len(self._splitter.take_rest())
+                self.trailing_bytes += len(self._splitter.take_trailing_bytes())
         if not self._splitter.done:
             raise BackupError(f"{self._name} is truncated")
 

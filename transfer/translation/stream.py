@@ -115,7 +115,7 @@ class SourceStream:
             self.snapshot_bytes += len(data)
             if not self._splitter.done:
                 return b""
-            data = self._splitter.take_rest()
+            data = self._splitter.take_trailing_bytes()
             self.snapshot_bytes -= len(data)
         if not self._mark:
             if self.snapshot_bytes_total not in (None, self.snapshot_bytes):

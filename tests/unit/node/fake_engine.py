@@ -61,10 +61,10 @@ class FakeEngine:
         replica = {"address": "127.0.0.1:7003", "state": "online", "offset": 40, "lag_s": 0}
         return {"role": "primary", "offset": 42, "replicas": [replica]}
 
-    def life_page(self) -> int:
+    def heartbeat_page(self) -> int:
         return 3
 
-    def follow_lease(self, fd: int | None) -> None:
+    def set_lease_file(self, fd: int | None) -> None:
         self.leases.append(None if fd is None else os.pread(fd, 8, 0))
 
     def dbsize(self) -> int:

@@ -6,21 +6,21 @@ from typing import cast
 import pytest
 import trio
 
-from pycluster.node.answers import OK, SILENCE, Answer, CommandError
+from pycluster.node.answers import NO_REPLY, OK, CommandError, CommandReply
 from pycluster.node.commands.admin import AdminCommands
-from pycluster.node.commands.handling import Call, Handler
-from pycluster.node.process.ending import EndRequest
+from pycluster.node.commands.handling import CommandCall, Handler
+from pycluster.node.process.ending import ShutdownRequest
 
 
 class Stops:
     """Notes how stops were asked for, and answers whether the keys could be saved."""
 
     def __init__(self) -> None:
-        self.asked: list[EndRequest] = []
+        self.asked: list[ShutdownRequest] = []
         self.can_save = True
         self.waits = False
 
-    async def begin(self, request: EndRequest) -> bool:
+    async def begin(self, request: ShutdownRequest) -> bool:
         self.asked.append(request)
         return self.can_save or request.force
 
@@ -38,11 +38,11 @@ def shutdown(stops: Stops) -> Handler:
     return AdminCommands(stops).table()["SHUTDOWN"]
 
 
-def run(handler: Handler, *words: bytes) -> Answer:
+def run(handler: Handler, *words: bytes) -> CommandReply:
     """What the handler answers."""
 
-    async def answer() -> Answer:
-        return await cast(Awaitable[Answer], handler(Call(arguments=words)))
+    async def answer() -> CommandReply:
+        return await cast(Awaitable[CommandReply], handler(CommandCall(arguments=words)))
 
     return trio.run(answer)
 
@@ -50,18 +50,18 @@ def run(handler: Handler, *words: bytes) -> Answer:
 @pytest.mark.parametrize(
     ("words", "asked"),
     [
-        ((), EndRequest()),
-        ((b"NOSAVE",), EndRequest(save=False)),
-        ((b"nosave", b"now"), EndRequest(save=False, now=True)),
-        ((b"FORCE",), EndRequest(force=True)),
-        ((b"SAVE",), EndRequest(save=True)),
-        ((b"SAVE", b"FORCE"), EndRequest(save=True, force=True)),
+        ((), ShutdownRequest()),
+        ((b"NOSAVE",), ShutdownRequest(save=False)),
+        ((b"nosave", b"now"), ShutdownRequest(save=False, now=True)),
+        ((b"FORCE",), ShutdownRequest(force=True)),
+        ((b"SAVE",), ShutdownRequest(save=True)),
+        ((b"SAVE", b"FORCE"), ShutdownRequest(save=True, force=True)),
     ],
 )
 def test_shutdown_stops_without_an_answer(
-    words: tuple[bytes, ...], asked: EndRequest, shutdown: Handler, stops: Stops
+    words: tuple[bytes, ...], asked: ShutdownRequest, shutdown: Handler, stops: Stops
 ) -> None:
-    assert run(shutdown, *words) == SILENCE
+    assert run(shutdown, *words) == NO_REPLY
     assert stops.asked == [asked]
 
 
@@ -89,7 +89,7 @@ def test_keys_that_cannot_be_saved_keep_the_node_running_unless_forced(
     stops.can_save = False
     with pytest.raises(CommandError, match="Errors trying to SHUTDOWN"):
         run(shutdown, b"SAVE")
-    assert run(shutdown, b"SAVE", b"FORCE") == SILENCE
+    assert run(shutdown, b"SAVE", b"FORCE") == NO_REPLY
 
 
 def test_a_shutdown_that_waits_for_replicas_can_be_aborted(shutdown: Handler, stops: Stops) -> None:

@@ -8,14 +8,14 @@ import pytest
 from unit.cluster.plans import node_id, planned_view
 
 from pycluster.cluster.view import Health
-from pycluster.node.answers import OK, Answer, CommandError, Verbatim
-from pycluster.node.commands.cluster import ClusterCommands, Standing
+from pycluster.node.answers import OK, CommandError, CommandReply, VerbatimString
+from pycluster.node.commands.cluster import ClusterCommands, ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
-from pycluster.node.commands.handling import Call
+from pycluster.node.commands.handling import CommandCall
 
 SHOWN = ClusterReplies(planned_view(), node_id(0))
-STANDING = Standing(replies=SHOWN, heard=True, serving=True, counters=LinkCounters(), offsets=dict)
-UNHEARD = Standing(replies=SHOWN, heard=False, serving=False, counters=LinkCounters(), offsets=dict)
+STANDING = ClusterState(replies=SHOWN, has_view=True, serving=True, counters=LinkCounters(), offsets=dict)
+UNHEARD = ClusterState(replies=SHOWN, has_view=False, serving=False, counters=LinkCounters(), offsets=dict)
 
 
 PROBLEMS: list[str] = []
@@ -27,16 +27,16 @@ async def hand_over(*, to_me: bool, is_forced: bool = False) -> str:
     return PROBLEMS.pop() if PROBLEMS and not is_forced else ""
 
 
-def ask(subcommand: str, *arguments: bytes, standing: Standing = STANDING) -> Answer:
+def ask(subcommand: str, *arguments: bytes, standing: ClusterState = STANDING) -> CommandReply:
     handler = ClusterCommands(lambda: standing, hand_over).table()[f"CLUSTER {subcommand}"]
-    return cast(Answer, handler(Call(arguments=arguments, local_address="127.0.0.1")))
+    return cast(CommandReply, handler(CommandCall(arguments=arguments, local_address="127.0.0.1")))
 
 
 def test_each_question_gets_its_rendering() -> None:
     assert ask("SLOTS") == SHOWN.slots("127.0.0.1")
     assert ask("SHARDS") == SHOWN.shards("127.0.0.1", {})
-    assert ask("NODES") == Verbatim(SHOWN.nodes("127.0.0.1"))
-    assert ask("INFO") == Verbatim(SHOWN.info(serving=True, counters=LinkCounters()))
+    assert ask("NODES") == VerbatimString(SHOWN.nodes("127.0.0.1"))
+    assert ask("INFO") == VerbatimString(SHOWN.info(serving=True, counters=LinkCounters()))
     assert ask("LINKS") == SHOWN.links()
     assert ask("MYID") == node_id(0)
     assert ask("MYSHARDID") == SHOWN.me.shard_id
@@ -75,10 +75,10 @@ def test_before_the_first_topology_the_shard_is_not_known() -> None:
 AS_REPLICA = attrs.evolve(STANDING, replies=ClusterReplies(planned_view(), node_id(3)))
 
 
-async def fail_over(*words: bytes, standing: Standing = AS_REPLICA) -> Answer:
+async def fail_over(*words: bytes, standing: ClusterState = AS_REPLICA) -> CommandReply:
     answer = ask("FAILOVER", *words, standing=standing)
     assert isinstance(answer, Awaitable)
-    return cast(Answer, await answer)
+    return cast(CommandReply, await answer)
 
 
 @pytest.mark.parametrize("words", [(), (b"force",), (b"TAKEOVER",)])

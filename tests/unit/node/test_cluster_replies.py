@@ -9,7 +9,7 @@ from unit.cluster.plans import node_id, planned_view, run_id
 from pycluster.cluster.slots import SlotRange, compress
 from pycluster.cluster.topology import EndpointType, build_topology
 from pycluster.cluster.view import AnnouncedAddress, ClusterView, Health, LinkState, OpenSlot
-from pycluster.node.commands.cluster_replies import ADDRESSES_KEPT_MAX, ClusterReplies, LinkCounters
+from pycluster.node.commands.cluster_replies import CACHED_REPLIES_MAX, ClusterReplies, LinkCounters
 
 HERE = "10.0.0.9"
 COUNTERS = LinkCounters(sent_count=5, received_count=7)
@@ -109,9 +109,9 @@ def test_one_rendering_serves_all_clients() -> None:
     assert shown.slots("10.0.0.1") is shown.slots("10.0.0.2")
     wild = replies(with_change(online_view(), 0, host=""))
     assert wild.slots("10.0.0.1") is wild.slots("10.0.0.1")
-    for number in range(ADDRESSES_KEPT_MAX + 1):
+    for number in range(CACHED_REPLIES_MAX + 1):
         wild.slots(f"10.1.0.{number}")
-    assert len(wild._rendered) <= ADDRESSES_KEPT_MAX
+    assert len(wild._cache) <= CACHED_REPLIES_MAX
 
 
 def test_shards_lists_every_member_with_its_health() -> None:

@@ -10,10 +10,10 @@ import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.node._engine import ControlRequest, EngineError
-from pycluster.node.answers import OK, SILENCE, Answer, CommandError, Verbatim
+from pycluster.node.answers import NO_REPLY, OK, CommandError, CommandReply, VerbatimString
 from pycluster.node.commands import control
-from pycluster.node.commands.control import Control
-from pycluster.node.commands.handling import Call, Table
+from pycluster.node.commands.control import CommandDispatcher
+from pycluster.node.commands.handling import CommandCall, HandlerTable
 
 
 @attrs.frozen
@@ -69,23 +69,23 @@ def replies(monkeypatch: pytest.MonkeyPatch) -> Replies:
     return Replies()
 
 
-MakeControl = Callable[[Table], Control]
+MakeControl = Callable[[HandlerTable], CommandDispatcher]
 
 
 @pytest.fixture
 def make(replies: Replies, nursery: trio.Nursery) -> MakeControl:
-    return lambda table: Control(replies, table, nursery)
+    return lambda table: CommandDispatcher(replies, table, nursery)
 
 
 async def test_a_subcommand_is_called_with_its_arguments(make: MakeControl, replies: Replies) -> None:
-    calls: list[Call] = []
+    calls: list[CommandCall] = []
 
-    def handler(call: Call) -> Answer:
+    def handler(call: CommandCall) -> CommandReply:
         calls.append(call)
         return [1, "two"]
 
     make({"CLUSTER REPLICAS": handler}).handle(request(b"CLUSTER", b"REPLICAS", b"\xff"))
-    assert calls == [Call(arguments=(b"\xff",), local_address="127.0.0.1")]
+    assert calls == [CommandCall(arguments=(b"\xff",), local_address="127.0.0.1")]
     assert replies.sent == [(1, [1, "two"])]
 
 
@@ -101,24 +101,24 @@ async def test_a_command_without_subcommands_gets_all_its_arguments(
     ("answer", "sent"),
     [
         (OK, VisibleReply("simple", "OK")),
-        (Verbatim("a\nb"), VisibleReply("verbatim", "a\nb")),
+        (VerbatimString("a\nb"), VisibleReply("verbatim", "a\nb")),
         ({"a": [None, b"x"]}, {"a": [None, b"x"]}),
     ],
 )
 async def test_answers_become_replies(
-    answer: Answer, sent: object, make: MakeControl, replies: Replies
+    answer: CommandReply, sent: object, make: MakeControl, replies: Replies
 ) -> None:
     make({"ASK": lambda _call: answer}).handle(request(b"ASK"))
     assert replies.sent == [(1, sent)]
 
 
 async def test_silence_is_kept(make: MakeControl, replies: Replies) -> None:
-    make({"SHUTDOWN": lambda _call: SILENCE}).handle(request(b"SHUTDOWN"))
+    make({"SHUTDOWN": lambda _call: NO_REPLY}).handle(request(b"SHUTDOWN"))
     assert replies.sent == []
 
 
 async def test_a_command_error_is_the_answer(make: MakeControl, replies: Replies) -> None:
-    def handler(_call: Call) -> Answer:
+    def handler(_call: CommandCall) -> CommandReply:
         raise CommandError("ERR not so")
 
     make({"ASK": handler}).handle(request(b"ASK"))
@@ -128,7 +128,7 @@ async def test_a_command_error_is_the_answer(make: MakeControl, replies: Replies
 async def test_a_broken_handler_is_logged_and_answered(
     make: MakeControl, replies: Replies, caplog: pytest.LogCaptureFixture
 ) -> None:
-    def handler(call: Call) -> Answer:
+    def handler(call: CommandCall) -> CommandReply:
         return call.arguments[7]
 
     make({"ASK": handler}).handle(request(b"ASK", b"me"))
@@ -148,7 +148,7 @@ async def test_an_answer_that_nobody_waits_for_is_logged(
 async def test_a_handler_that_waits_holds_up_nobody(make: MakeControl, replies: Replies) -> None:
     gate = trio.Event()
 
-    async def wait(call: Call) -> Answer:
+    async def wait(call: CommandCall) -> CommandReply:
         await gate.wait()
         if call.arguments:
             raise CommandError("ERR waited in vain")
@@ -169,10 +169,10 @@ async def test_a_handler_that_waits_holds_up_nobody(make: MakeControl, replies: 
 async def test_waiting_handlers_are_bounded(
     make: MakeControl, replies: Replies, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(control, "WAITING_MAX", 2)
+    monkeypatch.setattr(control, "PENDING_MAX", 2)
     gate = trio.Event()
 
-    async def wait(_call: Call) -> Answer:
+    async def wait(_call: CommandCall) -> CommandReply:
         await gate.wait()
         return "waited"
 
@@ -191,7 +191,7 @@ async def test_waiting_handlers_are_bounded(
 
 
 async def test_a_script_gets_what_is_known_and_waits_for_nothing(make: MakeControl, replies: Replies) -> None:
-    async def wait(_call: Call) -> Answer:
+    async def wait(_call: CommandCall) -> CommandReply:
         raise AssertionError("it is not begun")
 
     running = make({"CLUSTER FAILOVER": wait, "CLUSTER MYID": lambda _call: "me"})
@@ -205,7 +205,7 @@ async def test_a_script_gets_what_is_known_and_waits_for_nothing(make: MakeContr
 async def test_what_a_transaction_asks_for_is_done_in_its_order(make: MakeControl, replies: Replies) -> None:
     done: list[bytes] = []
 
-    async def handler(call: Call) -> Answer:
+    async def handler(call: CommandCall) -> CommandReply:
         for _ in range(5 - len(done)):
             await trio.lowlevel.checkpoint()
         done.append(call.arguments[0])

@@ -8,7 +8,7 @@ import pytest
 from support.waiting import wait_until
 
 from pycluster.node._engine import Engine, EngineError
-from pycluster.node.process.early_turns import EarlyTurns
+from pycluster.node.process.early_turns import StartupLoop
 
 HOST = "127.0.0.1"
 
@@ -16,12 +16,12 @@ HOST = "127.0.0.1"
 def test_clients_are_served_and_commands_for_python_wait() -> None:
     engine, told = Engine(), []
     with socket.create_connection((HOST, engine.listen(HOST, 0))) as client:
-        with EarlyTurns(engine, lambda: told.append("loaded")) as early:
+        with StartupLoop(engine, lambda: told.append("loaded")) as early:
             client.sendall(b"PING\r\nROLE\r\nCONFIG REWRITE\r\nPING\r\n")
             expected = b"+PONG\r\n*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n"
             assert client.recv(len(expected), socket.MSG_WAITALL) == expected
         assert (told, early.is_loaded) == (["loaded"], True)
-        (request,) = early.waiting
+        (request,) = early.pending_requests
         engine.reply(request.id, 7)
         assert client.recv(11, socket.MSG_WAITALL) == b":7\r\n+PONG\r\n"
     engine.close()
@@ -32,7 +32,7 @@ def test_what_a_turn_raises_is_raised_at_the_end_of_the_block(tmp_path: Path) ->
     damaged.write_bytes(b"REDIS0010" + b"\xff" * 100)
     engine, told = Engine(), []
     engine.load_rdb(damaged)
-    with pytest.raises(EngineError), EarlyTurns(engine, lambda: told.append("loaded")):
+    with pytest.raises(EngineError), StartupLoop(engine, lambda: told.append("loaded")):
         wait_until(lambda: "early turns" not in {each.name for each in threading.enumerate()}, "the failure")
     assert told == []
     engine.close()

@@ -8,8 +8,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from pycluster.node.process.ending import Ending, EndRequest
-from pycluster.node.process.turns import Turns
+from pycluster.node.process.ending import Shutdown, ShutdownRequest
+from pycluster.node.process.turns import TurnNotifier
 
 
 @attrs.define
@@ -22,7 +22,7 @@ class Engine:
     is_full: bool = False
     is_loading: bool = False
     is_saving: bool = False
-    is_aof_beginning: bool = False
+    is_aof_base_missing: bool = False
     is_rewriting: bool = False
     saved: list[str | None] = attrs.field(factory=list)
     """The names of files; None: the dump."""
@@ -63,13 +63,13 @@ class Cluster:
 
     engine: Engine
     problem: str = "no replica of this shard has all data and is connected"
-    all_end: bool = False
-    is_led: bool = True
+    is_cluster_stopping: bool = False
+    has_primary: bool = True
     file_name: str | None = "restart.rdb"
     heard: list[tuple[int, bool]] = attrs.field(factory=list)
     settled: Callable[[], None] = lambda: None
 
-    async def hand_over(self, *, is_patient: bool) -> str:
+    async def switch_over(self, *, wait_for_sync: bool) -> str:
         if not self.problem:
             self.engine.role = "replica"
         return self.problem
@@ -77,19 +77,19 @@ class Cluster:
     async def settle(self) -> None:
         self.settled()
 
-    async def leave(self, *, offset: int, is_kept: bool) -> None:
-        self.heard.append((offset, is_kept))
+    async def leave(self, *, offset: int, is_persisted: bool) -> None:
+        self.heard.append((offset, is_persisted))
 
 
 def end(
     engine: Engine,
     cluster: Cluster | None,
-    request: EndRequest | None = None,
+    request: ShutdownRequest | None = None,
     clock: MockClock | None = None,
 ) -> bool:
     """Whether the node ends."""
-    ending = Ending(engine, Turns(), cluster)
-    return trio.run(ending.begin, request or EndRequest(), clock=clock)
+    ending = Shutdown(engine, TurnNotifier(), cluster)
+    return trio.run(ending.begin, request or ShutdownRequest(), clock=clock)
 
 
 def test_an_owner_whose_data_nobody_else_has_leaves_it_in_a_file_whatever_save_says() -> None:
@@ -122,7 +122,7 @@ def test_save_points_have_the_dump_written_instead() -> None:
 
 def test_where_all_end_save_decides() -> None:
     engine = Engine()
-    assert end(engine, Cluster(engine, all_end=True))
+    assert end(engine, Cluster(engine, is_cluster_stopping=True))
     assert engine.saved == []
 
 
@@ -135,21 +135,21 @@ def test_a_node_alone_keeps_what_save_says() -> None:
 def test_an_append_only_file_that_lacks_something_is_no_end_in_order() -> None:
     engine = Engine(settings={"appendonly": "yes"}, is_full=True)
     assert not end(engine, None)
-    assert not end(engine, Cluster(engine, all_end=True))
-    assert end(engine, None, EndRequest(save=False))
+    assert not end(engine, Cluster(engine, is_cluster_stopping=True))
+    assert end(engine, None, ShutdownRequest(save=False))
 
 
 def test_nosave_means_what_it_says() -> None:
     engine = Engine()
     cluster = Cluster(engine)
-    assert end(engine, cluster, EndRequest(save=False))
+    assert end(engine, cluster, ShutdownRequest(save=False))
     assert (engine.saved, cluster.heard) == ([], [(42, False)])
 
 
 def test_now_waits_for_no_replica_and_loses_nothing() -> None:
     engine = Engine()
     cluster = Cluster(engine, problem="")
-    assert end(engine, cluster, EndRequest(now=True))
+    assert end(engine, cluster, ShutdownRequest(now=True))
     assert (engine.role, engine.saved, cluster.heard) == ("primary", ["restart.rdb"], [(42, True)])
 
 
@@ -159,7 +159,7 @@ def test_who_can_neither_hand_over_nor_write_serves_on_unless_forced(settings: d
     cluster = Cluster(engine)
     assert not end(engine, cluster)
     assert (cluster.heard, engine.paused) == ([], [])
-    assert end(engine, cluster, EndRequest(force=True))
+    assert end(engine, cluster, ShutdownRequest(force=True))
     assert cluster.heard == [(42, False)]
 
 
@@ -169,8 +169,10 @@ def test_who_cannot_write_ends_if_the_node_that_leads_has_all(role: str) -> None
     cluster = Cluster(engine, problem="")
     assert end(engine, cluster, clock=MockClock(autojump_threshold=0))
     assert cluster.heard == [(42, False)]
-    assert not end(engine, cluster, EndRequest(save=True), clock=MockClock(autojump_threshold=0))
-    assert not end(engine, attrs.evolve(cluster, all_end=True), clock=MockClock(autojump_threshold=0))
+    assert not end(engine, cluster, ShutdownRequest(save=True), clock=MockClock(autojump_threshold=0))
+    assert not end(
+        engine, attrs.evolve(cluster, is_cluster_stopping=True), clock=MockClock(autojump_threshold=0)
+    )
     engine.link = "down"
     assert not end(engine, cluster, clock=MockClock(autojump_threshold=0))
 
@@ -185,7 +187,7 @@ def test_a_replica_that_is_chosen_while_it_ends_keeps_what_it_leads_with() -> No
 
 def test_a_replica_of_a_shard_that_nobody_leads_may_have_the_only_copy() -> None:
     engine = Engine(role="replica")
-    assert end(engine, Cluster(engine, is_led=False))
+    assert end(engine, Cluster(engine, has_primary=False))
     assert engine.saved == ["restart.rdb"]
 
 

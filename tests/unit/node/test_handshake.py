@@ -9,20 +9,20 @@ from pycluster.node.replication.handshake import (
     AccessRefusedError,
     Handshake,
     HandshakeError,
-    Introduction,
-    NotYetError,
+    NotReadyError,
+    ReplicaInfo,
     SyncStart,
 )
 from pycluster.runtime.member_login import INTERNAL_USER, MemberLogin
 
 ID = "0123456789abcdef0123456789abcdef01234567"
 OTHER_ID = "f" * 40
-INTRODUCTION = Introduction(listening_port=7000, password="secret")
+INTRODUCTION = ReplicaInfo(listening_port=7000, password="secret")
 ANSWERS = b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n"
 """To PING, AUTH and three times REPLCONF: all that comes before PSYNC."""
 
 
-def converse(introduction: Introduction, answers: bytes) -> tuple[bytes, Handshake]:
+def converse(introduction: ReplicaInfo, answers: bytes) -> tuple[bytes, Handshake]:
     """What the replica has sent after these answers."""
     handshake = Handshake(introduction, "9.0.0")
     sent = handshake.begin()
@@ -41,7 +41,7 @@ def words(raw: bytes) -> list[list[str]]:
 
 
 def test_a_replica_says_who_it_is_and_asks_for_everything_when_it_has_nothing() -> None:
-    introduction = Introduction(listening_port=7000, announced_host="10.0.0.1", user="ada", password="secret")
+    introduction = ReplicaInfo(listening_port=7000, announced_host="10.0.0.1", user="ada", password="secret")
     sent, _ = converse(introduction, ANSWERS + b"+OK\r\n")
     assert words(sent) == [
         ["PING"],
@@ -56,7 +56,7 @@ def test_a_replica_says_who_it_is_and_asks_for_everything_when_it_has_nothing() 
 
 def test_a_replica_with_data_asks_for_the_byte_after_its_last_one() -> None:
     sent, handshake = converse(
-        Introduction(replication_id=ID, offset=41), b"+PONG\r\n+OK\r\n+OK\r\n+CONTINUE\r\n*1\r\n"
+        ReplicaInfo(replication_id=ID, offset=41), b"+PONG\r\n+OK\r\n+OK\r\n+CONTINUE\r\n*1\r\n"
     )
     assert words(sent)[-1] == ["PSYNC", ID, "42"]
     assert handshake.start == SyncStart(full=False, replication_id=ID, offset=41, received=b"*1\r\n")
@@ -64,14 +64,14 @@ def test_a_replica_with_data_asks_for_the_byte_after_its_last_one() -> None:
 
 def test_a_primary_may_have_a_new_name_for_a_stream_that_goes_on() -> None:
     _, handshake = converse(
-        Introduction(replication_id=ID, offset=41),
+        ReplicaInfo(replication_id=ID, offset=41),
         b"+PONG\r\n+OK\r\n+OK\r\n+CONTINUE %b\r\n" % OTHER_ID.encode(),
     )
     assert handshake.start == SyncStart(full=False, replication_id=OTHER_ID, offset=41, received=b"")
 
 
 def test_a_primary_of_the_cluster_says_which_run_it_is_and_whose_data_it_has() -> None:
-    introduction = Introduction(replication_id=ID, offset=41, run_id=OTHER_ID)
+    introduction = ReplicaInfo(replication_id=ID, offset=41, run_id=OTHER_ID)
     unknown = b"-ERR Unrecognized REPLCONF option: pycluster-since"
     for run, since, told in [
         (b"+OK", unknown, ("", None, 0)),
@@ -109,8 +109,8 @@ def test_a_ping_may_be_answered_by_a_question_for_the_password() -> None:
 @pytest.mark.parametrize(
     ("answers", "kind", "text"),
     [
-        (b"-LOADING Redis is loading the dataset in memory\r\n", NotYetError, "LOADING"),
-        (ANSWERS + b"-NOMASTERLINK Can't SYNC\r\n", NotYetError, "NOMASTERLINK"),
+        (b"-LOADING Redis is loading the dataset in memory\r\n", NotReadyError, "LOADING"),
+        (ANSWERS + b"-NOMASTERLINK Can't SYNC\r\n", NotReadyError, "NOMASTERLINK"),
         (b"+PONG\r\n-WRONGPASS invalid\r\n", AccessRefusedError, "WRONGPASS"),
         (ANSWERS + b"-ERR no\r\n", HandshakeError, "refuses PSYNC: ERR no"),
         (ANSWERS + b"-NOPERM no\r\n", AccessRefusedError, "NOPERM"),
@@ -130,12 +130,12 @@ def test_what_a_primary_refuses_is_reported_in_its_words(
 
 def test_a_password_that_is_asked_for_and_missing_is_an_access_error() -> None:
     with pytest.raises(AccessRefusedError, match="NOAUTH"):
-        converse(Introduction(), b"-NOAUTH Authentication required.\r\n")
+        converse(ReplicaInfo(), b"-NOAUTH Authentication required.\r\n")
 
 
 def test_a_primary_that_cannot_save_can_be_followed() -> None:
     answers = b"-MISCONF Errors writing to the AOF file\r\n+OK\r\n+OK\r\n+FULLRESYNC %b 0\r\n" % ID.encode()
-    _sent, handshake = converse(Introduction(), answers)
+    _sent, handshake = converse(ReplicaInfo(), answers)
     assert handshake.start is not None
 
 
@@ -146,7 +146,7 @@ ANSWER = b"6789a7d511ac8555634eb6b38ccd84f392144ff1a76c8b9d3667857793ddad5f"
 
 def log_in(answers: bytes, *, password: str = "") -> tuple[list[list[str]], Handshake]:
     """What a node sends to another of its cluster that answers so, line by line."""
-    handshake = Handshake(Introduction(password=password), "9.0.0", MemberLogin("secret", OURS))
+    handshake = Handshake(ReplicaInfo(password=password), "9.0.0", MemberLogin("secret", OURS))
     sent = handshake.begin()
     for line in answers.splitlines(keepends=True):
         sent += handshake.feed(line)
@@ -172,7 +172,7 @@ def test_a_node_proves_that_it_is_of_the_cluster_and_believes_who_does_so_too() 
 
 @pytest.mark.parametrize("answer", [b"-ERR syntax error\r\n", b"+OK\r\n"])
 def test_who_answers_at_a_members_port_and_proves_nothing_hears_no_password(answer: bytes) -> None:
-    handshake = Handshake(Introduction(password="a password"), "9.0.0", MemberLogin("secret", OURS))
+    handshake = Handshake(ReplicaInfo(password="a password"), "9.0.0", MemberLogin("secret", OURS))
     sent = handshake.begin() + handshake.feed(b"-NOAUTH no\r\n")
     with pytest.raises(AccessRefusedError):
         handshake.feed(answer)

@@ -71,7 +71,7 @@ def test_turns_end_when_they_are_to_go_on_no_longer(engine: PipeEngine) -> None:
 
     async def main() -> None:
         os.write(engine.writing, b"abc")
-        await loop.serve(engine, engine.turn, goes_on=lambda: len(engine.taken) < 2)
+        await loop.serve(engine, engine.turn, should_continue=lambda: len(engine.taken) < 2)
 
     loop.run(main)
     assert (engine.taken, engine.watched) == (b"ab", [])

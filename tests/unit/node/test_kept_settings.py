@@ -7,7 +7,7 @@ import pytest
 
 from pycluster.node._engine import Engine
 from pycluster.node.baseline import Baseline
-from pycluster.node.kept_settings import drop_kept, follow_password, keep, read_kept
+from pycluster.node.kept_settings import drop_kept, follow_password, read_kept, save
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
 
 
@@ -15,7 +15,7 @@ def test_what_clients_have_changed_is_kept_and_nothing_else() -> None:
     engine = Engine(config={"maxmemory": "1mb", "hz": "20"})
     given = engine.config_get("*")
     baseline = Baseline(given, given)
-    baseline.started({**given, "maxclients": "4000"})
+    baseline.record_startup_adjustments({**given, "maxclients": "4000"})
     assert baseline.differences({**engine.config_get("*"), "maxclients": "4000"}) == {}
     engine.config_set({"slave-priority": "7", "maxmemory": "2mb", "hz": "10", "requirepass": "a\0b\udcff"})
     changed = {"replica-priority": "7", "maxmemory": "2097152", "hz": "10", "requirepass": "a\0b\udcff"}
@@ -27,12 +27,12 @@ def test_what_clients_have_changed_is_kept_and_nothing_else() -> None:
 def test_a_file_is_kept_changed_and_dropped_from_by_any_name(tmp_path: Path) -> None:
     path = tmp_path / KEPT_NAME
     assert read_kept(tmp_path) == {}
-    keep(tmp_path, {})
+    save(tmp_path, {})
     assert not path.exists()
-    keep(tmp_path, {"maxmemory": "100", "replica-priority": "7", "save": ""})
+    save(tmp_path, {"maxmemory": "100", "replica-priority": "7", "save": ""})
     assert path.stat().st_mode & 0o077 == 0
     path.write_text("# mine\n" + path.read_text())
-    keep(tmp_path, {"replica-priority": "8", "save": "60 1"})
+    save(tmp_path, {"replica-priority": "8", "save": "60 1"})
     assert read_kept(tmp_path) == {"replica-priority": "8", "save": "60 1"}
     assert drop_kept(tmp_path, ["maxmemory", "slave-priority"]) == ["replica-priority"]
     assert read_kept(tmp_path) == {"save": "60 1"}
@@ -44,7 +44,7 @@ def test_a_default_user_that_is_kept_follows_a_newer_password_and_keeps_its_rule
 ) -> None:
     assert not follow_password(tmp_path, "new")
     users = "default on nopass ~a* +@read\nada off"
-    keep(tmp_path, {"user": users})
+    save(tmp_path, {"user": users})
     for password, refused in (("new", "old"), ("newer", "new")):
         assert follow_password(tmp_path, password)
         engine = Engine(config=read_kept(tmp_path))

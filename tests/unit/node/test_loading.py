@@ -64,7 +64,7 @@ def test_the_latest_data_is_loaded(
     image(tmp_path / DUMP, dump)
     for appendonly, expected in {"yes": with_appending, "no": without}.items():
         engine = Engine(appendonly, {"files": [], "place": appended})
-        found = loading.find(engine, tmp_path, is_member=True, left={THERE})
+        found = loading.find(engine, tmp_path, is_member=True, former_shards={THERE})
         assert found is not None
         assert found.name == expected
 
@@ -84,6 +84,6 @@ def test_a_member_finds_what_its_last_run_has_left_and_nobody_else_does(tmp_path
 
 def test_data_of_another_shard_is_better_than_none(tmp_path: Path) -> None:
     image(tmp_path / DUMP, (3, FIRST, 9, THERE))
-    found = loading.find(Engine(), tmp_path, is_member=True, left={THERE})
+    found = loading.find(Engine(), tmp_path, is_member=True, former_shards={THERE})
     assert found is not None
     assert found.shard_id == THERE

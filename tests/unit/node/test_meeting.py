@@ -5,7 +5,7 @@ from pathlib import Path
 
 import trio.testing
 
-from pycluster.node.commands.meeting import ask_supervisor
+from pycluster.node.commands.meeting import request_from_supervisor
 from pycluster.runtime.supervisor_request import SUPERVISOR_SOCKET
 
 
@@ -15,5 +15,5 @@ async def test_a_supervisor_that_hangs_is_not_waited_for(
     with socket.socket(socket.AF_UNIX) as server:
         server.bind(str(tmp_path / SUPERVISOR_SOCKET))
         server.listen()
-        assert "does not answer" in await ask_supervisor(tmp_path, {"t": "Meet"})
-    assert "no supervisor" in await ask_supervisor(tmp_path, {"t": "Meet"})
+        assert "does not answer" in await request_from_supervisor(tmp_path, {"t": "Meet"})
+    assert "no supervisor" in await request_from_supervisor(tmp_path, {"t": "Meet"})

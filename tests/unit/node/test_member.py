@@ -31,10 +31,10 @@ class FakeReplication:
     def __init__(self) -> None:
         self.primaries: list[PrimaryAddress | None] = []
 
-    def follow(self, primary: PrimaryAddress) -> None:
+    def replicate_from(self, primary: PrimaryAddress) -> None:
         self.primaries.append(primary)
 
-    def lead(self) -> None:
+    def become_primary(self) -> None:
         self.primaries.append(None)
 
     def stand_by(self) -> None:
@@ -45,7 +45,7 @@ class FakeCopy:
     """Remembers what the charter said, in order with what was done before."""
 
     def __init__(self, *, is_sealed: bool = False) -> None:
-        self.is_sealed = is_sealed
+        self.is_fenced = is_sealed
         self.entries: list[tuple[int, str | None]] = []
         self.pauses_ended: list[int] = []
         self.places: list[tuple[str, bool]] = []
@@ -57,8 +57,8 @@ class FakeCopy:
         self.entries.append((entry_version, primary_run_id))
         self.in_sync_sets.append(list(in_sync_set))
 
-    def handle_role(self, shard_id: str, *, leads: bool) -> None:
-        self.places.append((shard_id, leads))
+    def handle_role(self, shard_id: str, *, is_primary: bool) -> None:
+        self.places.append((shard_id, is_primary))
 
     def end_pause(self, entry_version: int) -> None:
         self.pauses_ended.append(entry_version)
@@ -74,9 +74,9 @@ def served_view() -> ClusterView:
 
 def test_a_member_that_has_heard_nothing_serves_nothing_and_shows_itself() -> None:
     engine = FakeEngine()
-    standing = Member(node_spec(), 1, engine, FakeReplication(), FakeCopy()).standing(COUNTERS)
+    standing = Member(node_spec(), 1, engine, FakeReplication(), FakeCopy()).cluster_state(COUNTERS)
     assert engine.topologies == [EMPTY_TOPOLOGY]
-    assert (standing.heard, standing.serving) == (False, False)
+    assert (standing.has_view, standing.serving) == (False, False)
     assert standing.replies.nodes("") == f"{node_id(0)} 127.0.0.1:7000@0 myself,master - 0 0 0 connected\n"
     assert standing.replies.slots("") == []
 
@@ -86,8 +86,8 @@ def test_the_first_view_makes_it_serve() -> None:
     member = Member(node_spec(), 1, engine, FakeReplication(), FakeCopy())
     member.apply(served_view())
     assert engine.topologies[1:] == [build_topology(served_view(), node_id(0))]
-    standing = member.standing(COUNTERS)
-    assert (standing.heard, standing.serving) == (True, True)
+    standing = member.cluster_state(COUNTERS)
+    assert (standing.has_view, standing.serving) == (True, True)
     assert standing.replies.view == served_view()
 
 
@@ -98,7 +98,7 @@ def test_a_view_that_changes_nobodys_slots_does_not_touch_the_engine() -> None:
     view = served_view()
     member.apply(view.with_node(attrs.evolve(view.nodes[4], health=Health.FAIL)))
     assert len(engine.topologies) == 2
-    assert ",fail " in member.standing(COUNTERS).replies.nodes("")
+    assert ",fail " in member.cluster_state(COUNTERS).replies.nodes("")
 
 
 def test_changes_alone_bring_a_member_where_the_whole_view_would() -> None:
@@ -130,7 +130,7 @@ def test_changes_alone_bring_a_member_where_the_whole_view_would() -> None:
         assert update.nodes == nodes
         members[0].apply(after)
         members[1].update(update)
-        assert members[1].standing(COUNTERS).replies.view == after
+        assert members[1].cluster_state(COUNTERS).replies.view == after
     assert engines[1].topologies == engines[0].topologies
     assert replications[1].primaries == replications[0].primaries
     assert replications[1].primaries[-1] is None
@@ -154,7 +154,7 @@ def test_changes_that_do_not_fit_change_nothing(change: dict[str, Any]) -> None:
     )
     with pytest.raises(MessageError):
         member.update(attrs.evolve(update, **change))
-    assert member.standing(COUNTERS).replies.view == view
+    assert member.cluster_state(COUNTERS).replies.view == view
 
 
 @pytest.mark.parametrize(
@@ -166,7 +166,7 @@ def test_full_coverage_is_the_settings_choice(settings: dict[str, str], serving:
     member = Member(node_spec(settings=settings), 1, engine, FakeReplication(), FakeCopy())
     view = served_view()
     member.apply(view.with_node(attrs.evolve(view.nodes[1], health=Health.FAIL)))
-    assert member.standing(COUNTERS).serving is serving
+    assert member.cluster_state(COUNTERS).serving is serving
     assert (engine.topologies[-1].down_reason is None) is serving
 
 
@@ -186,7 +186,7 @@ def test_a_node_that_has_left_sends_clients_to_those_who_serve() -> None:
         assert engine.topologies[-1] == build_topology(rest, node_id(3))
         assert (engine.topologies[-1].mine, engine.topologies[-1].down_reason) == (None, None)
         assert replication.primaries[-1] is None
-        lines = member.standing(COUNTERS).replies.nodes("").splitlines()
+        lines = member.cluster_state(COUNTERS).replies.nodes("").splitlines()
         assert [line.split()[2] for line in lines] == ["master", "master", "master", "myself,master"]
 
 
@@ -228,7 +228,7 @@ def test_a_process_leads_only_when_the_charter_names_its_run() -> None:
     member = Member(node_spec(0), 1, engine, replication, copy)
     member.apply(planned_view())
     assert (engine.topologies[-1].down_reason, replication.primaries) == (NO_PRIMARY_YET, [NOBODY])
-    assert not member.standing(COUNTERS).serving
+    assert not member.cluster_state(COUNTERS).serving
     member.apply(served_view())
     assert (engine.topologies[-1].down_reason, replication.primaries) == (None, [NOBODY, None])
     assert copy.entries == [(1, None), (1, run_id(0))]
@@ -250,7 +250,7 @@ def test_a_copy_that_has_shown_its_offset_follows_nobody() -> None:
 def test_a_primary_knows_how_far_its_replicas_are() -> None:
     member = Member(node_spec(0), 1, FakeEngine(), FakeReplication(), FakeCopy())
     member.apply(served_view())
-    assert member.standing(COUNTERS).offsets() == {node_id(0): 42, node_id(3): 40}
+    assert member.cluster_state(COUNTERS).offsets() == {node_id(0): 42, node_id(3): 40}
 
 
 def test_hello_and_status_tell_of_this_process() -> None:

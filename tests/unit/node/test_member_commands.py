@@ -8,10 +8,10 @@ import trio
 import trio.testing
 from unit.cluster.plans import node_id, planned_view
 
-from pycluster.node.answers import OK, Answer, CommandError, Simple
-from pycluster.node.commands.cluster import Standing
+from pycluster.node.answers import OK, CommandError, CommandReply, SimpleString
+from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
-from pycluster.node.commands.handling import Call
+from pycluster.node.commands.handling import CommandCall
 from pycluster.node.commands.members import MemberCommands
 
 VIEW = planned_view()
@@ -28,13 +28,13 @@ class Node:
     problem: str = ""
     asked: list[tuple[str, str]] = attrs.field(factory=list)
 
-    def standing(self) -> Standing:
+    def standing(self) -> ClusterState:
         """Where it stands."""
         me = VIEW.node(node_id(self.index))
         view = VIEW if self.slots else VIEW.with_node(attrs.evolve(me, slots=()))
-        return Standing(
+        return ClusterState(
             replies=ClusterReplies(view, me.node_id),
-            heard=True,
+            has_view=True,
             serving=True,
             counters=LinkCounters(),
             offsets=dict,
@@ -45,11 +45,11 @@ class Node:
         """As the bus."""
         return self._note("move", shard_id)
 
-    async def begin_shard(self, shard_id: str) -> str:
+    async def create_shard(self, shard_id: str) -> str:
         """As the bus."""
         return self._note("begin", shard_id)
 
-    async def give_shard_up(self, shard_id: str) -> str:
+    async def demote_into_shard(self, shard_id: str) -> str:
         """As the bus."""
         return self._note("give up", shard_id)
 
@@ -70,14 +70,14 @@ class Node:
         return MemberCommands(self.standing, lambda: self.keys_count, self, self.end)
 
 
-async def run(node: Node | MemberCommands, line: str) -> Answer:
+async def run(node: Node | MemberCommands, line: str) -> CommandReply:
     """Run a command; node numbers stand for ids."""
     commands = node.commands() if isinstance(node, Node) else node
     name, *words = line.split()
     arguments = tuple(
         node_id(int(word[1:])).encode() if word.startswith("@") else word.encode() for word in words
     )
-    answer = commands.table()[f"CLUSTER {name}"](Call(arguments=arguments))
+    answer = commands.table()[f"CLUSTER {name}"](CommandCall(arguments=arguments))
     return await answer if isawaitable(answer) else answer
 
 
@@ -123,7 +123,7 @@ async def test_a_node_that_is_reset_leaves_its_cluster_and_ends(
 
 async def test_epochs_are_the_charters():
     epoch = VIEW.node(node_id(0)).config_epoch
-    assert await run(Node(), "BUMPEPOCH") == Simple(f"STILL {epoch}")
+    assert await run(Node(), "BUMPEPOCH") == SimpleString(f"STILL {epoch}")
     assert await run(Node(), "SAVECONFIG") == OK
 
 

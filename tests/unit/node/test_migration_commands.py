@@ -14,21 +14,21 @@ from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.messages.requests import TransferProgress, TransferState
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import OpenSlot
-from pycluster.node.answers import OK, Answer, CommandError
+from pycluster.node.answers import OK, CommandError, CommandReply
 from pycluster.node.commands import migration as migration_commands
-from pycluster.node.commands.cluster import Standing
+from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
-from pycluster.node.commands.handling import Call
+from pycluster.node.commands.handling import CommandCall
 from pycluster.node.commands.migration import MigrationCommands
 
 VIEW = planned_view()
 
 
-def standing(index: int = 0, **changes: Any) -> Standing:
+def standing(index: int = 0, **changes: Any) -> ClusterState:
     """A node of three shards; ``changes`` are of its record."""
     view = VIEW.with_node(attrs.evolve(VIEW.node(node_id(index)), **changes)) if changes else VIEW
     replies = ClusterReplies(view, node_id(index))
-    return Standing(replies=replies, heard=True, serving=True, counters=LinkCounters(), offsets=dict)
+    return ClusterState(replies=replies, has_view=True, serving=True, counters=LinkCounters(), offsets=dict)
 
 
 class Bus:
@@ -50,13 +50,13 @@ class Bus:
         return self.problem
 
 
-def run(commands: MigrationCommands, line: str) -> Answer:
+def run(commands: MigrationCommands, line: str) -> CommandReply:
     """Run a command; node numbers stand for ids."""
     name, *words = line.split()
     arguments = tuple(
         node_id(int(word[1:])).encode() if word.startswith("@") else word.encode() for word in words
     )
-    return cast(Answer, commands.table()[f"CLUSTER {name}"](Call(arguments=arguments)))
+    return cast(CommandReply, commands.table()[f"CLUSTER {name}"](CommandCall(arguments=arguments)))
 
 
 def states(commands: MigrationCommands) -> list[tuple[str, str]]:

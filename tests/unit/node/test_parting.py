@@ -9,8 +9,8 @@ import trio
 
 from pycluster.cluster.care.handover import SwitchoverOutcome
 from pycluster.cluster.messages.runs import CleanShutdown
-from pycluster.node.member.bus_link import BUS_AWAY
-from pycluster.node.member.parting import CONNECT_S, REPLICA_SYNC_TIMEOUT_S, Parting
+from pycluster.node.member.bus_link import BUS_DISCONNECTED
+from pycluster.node.member.parting import CATCH_UP_TIMEOUT_S, REPLICA_SYNC_TIMEOUT_S, ShutdownCoordinator
 from pycluster.runtime.full_stop import show_full_stop
 
 LOADING, NO_COPY = SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value
@@ -38,25 +38,25 @@ class Shard:
     def set_failover_state(self, state: str) -> None:
         self.states.append(state)
 
-    async def hand_over(self, *, to_me: bool) -> str:
-        assert not to_me
+    async def switch_over(self, *, promote_self: bool) -> str:
+        assert not promote_self
         if self.now_s < self.loads_s:
             return LOADING
         return "" if self.is_whole and self.now_s >= self.loads_s + self.is_sent_s else NO_COPY
 
-    async def leave(self, last_word: CleanShutdown) -> None:
+    async def leave(self, exit_notice: CleanShutdown) -> None:
         """Nobody asks for it here."""
 
 
-def parting(shard: Shard, path: Path) -> Parting:
-    return Parting(shard, shard, shard, path)
+def parting(shard: Shard, path: Path) -> ShutdownCoordinator:
+    return ShutdownCoordinator(shard, shard, shard, path)
 
 
 async def test_a_replica_that_loads_and_is_sent_data_is_waited_for(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     shard = Shard(loads_s=15, is_sent_s=10)
-    assert await parting(shard, tmp_path).hand_over(is_patient=True) == ""
+    assert await parting(shard, tmp_path).switch_over(wait_for_sync=True) == ""
     assert 25 <= shard.now_s < 26
     assert shard.states == ["waiting-for-sync", "no-failover"]
 
@@ -67,7 +67,7 @@ async def test_a_replica_that_loads_and_is_sent_data_is_waited_for(
         ({"loads_s": 1_000}, REPLICA_SYNC_TIMEOUT_S),
         ({"is_sent_s": 1_000}, REPLICA_SYNC_TIMEOUT_S),
         # It has loaded its files, and does not come.
-        ({"loads_s": 5, "is_whole": False}, 5 + CONNECT_S),
+        ({"loads_s": 5, "is_whole": False}, 5 + CATCH_UP_TIMEOUT_S),
         ({"is_whole": False}, 0),
     ],
 )
@@ -75,7 +75,7 @@ async def test_a_replica_is_not_waited_for_longer_than_it_is_worth(
     shard: dict[str, Any], lasts_s: float, tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     here = Shard(**shard)
-    assert await parting(here, tmp_path).hand_over(is_patient=True) in (LOADING, NO_COPY)
+    assert await parting(here, tmp_path).switch_over(wait_for_sync=True) in (LOADING, NO_COPY)
     assert lasts_s <= here.now_s < lasts_s + 0.5
 
 
@@ -83,9 +83,9 @@ async def test_nobody_is_waited_for_where_that_is_not_wanted_or_all_nodes_end(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     shard = Shard(loads_s=15)
-    assert await parting(shard, tmp_path).hand_over(is_patient=False) == LOADING
+    assert await parting(shard, tmp_path).switch_over(wait_for_sync=False) == LOADING
     show_full_stop(tmp_path)
-    assert await parting(shard, tmp_path).hand_over(is_patient=True) == LOADING
+    assert await parting(shard, tmp_path).switch_over(wait_for_sync=True) == LOADING
     assert (shard.now_s, shard.states) == (0, [])
 
 
@@ -93,9 +93,9 @@ async def test_without_a_bus_nobody_takes_over(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
 ) -> None:
     async def away(*, to_me: bool) -> str:
-        return BUS_AWAY
+        return BUS_DISCONNECTED
 
     shard = Shard()
-    monkeypatch.setattr(Shard, "hand_over", staticmethod(away))
-    assert await parting(shard, tmp_path).hand_over(is_patient=True) == BUS_AWAY
+    monkeypatch.setattr(Shard, "switch_over", staticmethod(away))
+    assert await parting(shard, tmp_path).switch_over(wait_for_sync=True) == BUS_DISCONNECTED
     assert shard.now_s < 1

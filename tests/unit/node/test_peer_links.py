@@ -31,16 +31,16 @@ class RecordingEngine:
         self.last: set[str] = set()
         """Nodes that nobody else wants anything beside, where they are."""
 
-    def take_ended_links(self) -> list[tuple[str, bool, str]]:
+    def take_closed_links(self) -> list[tuple[str, bool, str]]:
         ended, self.ended = self.ended, []
         return ended
 
-    def send_on(self, fd: int, link: str) -> None:
+    def attach_outgoing_link(self, fd: int, link: str) -> None:
         assert fd >= 0
         self.outgoing.append(link)
         self.connected_at_s.append(trio.current_time())
 
-    def receive_on(self, fd: int) -> None:
+    def attach_incoming_link(self, fd: int) -> None:
         assert fd >= 0
         self.incoming_count += 1
 
@@ -67,10 +67,10 @@ def other(tmp_path: Path) -> socket.socket:
 async def test_a_node_is_connected_to_once_when_it_wants_something(
     engine: RecordingEngine, links: PeerLinks, other: socket.socket
 ) -> None:
-    links.hear(OTHER, NAME)
+    links.add_node(OTHER, NAME)
     assert engine.outgoing == []
-    links.want(OTHER)
-    links.want(OTHER)
+    links.ensure_link(OTHER)
+    links.ensure_link(OTHER)
     assert engine.outgoing == [NAME]
     links.forget(OTHER)
     assert engine.forgotten == [OTHER]
@@ -81,14 +81,14 @@ async def test_nodes_at_one_socket_share_a_link_for_as_long_as_any_of_them_wants
     engine: RecordingEngine, links: PeerLinks, other: socket.socket
 ) -> None:
     for node_id in "abc":
-        links.hear(node_id, NAME)
-    links.want("a")
-    links.want("b")
+        links.add_node(node_id, NAME)
+    links.ensure_link("a")
+    links.ensure_link("b")
     links.forget("a")
     assert engine.outgoing == [NAME]
     engine.last = {"b"}
     links.forget("b")
-    links.want("c")
+    links.ensure_link("c")
     assert engine.outgoing == [NAME, NAME]
     other.close()
 
@@ -100,13 +100,13 @@ async def test_a_link_that_ends_is_made_again_ever_later(
     nursery: trio.Nursery,
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    links.hear(OTHER, NAME)
-    links.want(OTHER)
+    links.add_node(OTHER, NAME)
+    links.ensure_link(OTHER)
     nursery.start_soon(links.run)
     delays_s = []
     for _ in range(10):
         engine.ended = [(NAME, True, "it has left 9 bytes unread")]
-        links.note_ended()
+        links.handle_closed_links()
         ended_at_s = trio.current_time()
         await trio.sleep(2)
         delays_s.append(engine.connected_at_s[-1] - ended_at_s)
@@ -114,9 +114,9 @@ async def test_a_link_that_ends_is_made_again_ever_later(
     assert 0.5 <= delays_s[-1] <= 1
     assert len(engine.outgoing) == 11
     # One that was good for a while comes back at once.
-    await trio.sleep(peer_links.LASTING_MS / 1_000 + 1)
+    await trio.sleep(peer_links.STABLE_LINK_MS / 1_000 + 1)
     engine.ended = [(NAME, True, "it has closed the link")]
-    links.note_ended()
+    links.handle_closed_links()
     await trio.sleep(0.02)
     assert len(engine.outgoing) == 12
     other.close()
@@ -131,8 +131,8 @@ async def test_a_node_that_is_not_there_is_tried_again_while_the_bus_knows_it(
     autojump_clock: trio.testing.MockClock,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    links.hear(OTHER, NAME)
-    links.want(OTHER)
+    links.add_node(OTHER, NAME)
+    links.ensure_link(OTHER)
     nursery.start_soon(links.run)
     await trio.sleep(10)
     assert engine.outgoing == []
@@ -141,9 +141,9 @@ async def test_a_node_that_is_not_there_is_tried_again_while_the_bus_knows_it(
         await trio.sleep(2)
         assert engine.outgoing == [NAME]
     # The bus has gone, and then the node.
-    links.hear_nobody()
+    links.handle_bus_lost()
     engine.ended = [(NAME, True, "it has closed the link")]
-    links.note_ended()
+    links.handle_closed_links()
     await trio.sleep(2)
     assert engine.forgotten == [OTHER]
     nursery.cancel_scope.cancel()
@@ -169,7 +169,7 @@ def test_the_engine_says_why_a_link_has_ended(
     engine: RecordingEngine, links: PeerLinks, caplog: pytest.LogCaptureFixture
 ) -> None:
     engine.ended = [(OTHER, False, ""), (OTHER, False, "it has said hello twice"), ("", False, "nonsense")]
-    links.note_ended()
+    links.handle_closed_links()
     assert [record.message for record in caplog.records] == [
         f"a link from {OTHER} has ended: it has said hello twice",
         "a link from (unknown) has ended: nonsense",

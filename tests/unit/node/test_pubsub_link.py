@@ -17,7 +17,7 @@ from pycluster.cluster.messages.pubsub import (
     SubscriptionsBegin,
     SubscriptionsComplete,
 )
-from pycluster.node.member.pubsub_link import Portion, PubSubLink
+from pycluster.node.member.pubsub_link import PubSubLink, SubscriptionBatch
 
 OTHER = "b" * 40
 
@@ -26,7 +26,7 @@ class RecordingEngine:
     """Gives the portions that the test has put in, and remembers what it was told."""
 
     def __init__(self) -> None:
-        self.portions: list[Portion] = []
+        self.portions: list[SubscriptionBatch] = []
         self.told: list[object] = []
 
     def announce_subscriptions(self) -> None:
@@ -36,21 +36,21 @@ class RecordingEngine:
     def bus_lost(self) -> None:
         self.told.append("nobody")
 
-    def take_subscriptions(self) -> Portion | None:
+    def take_subscriptions(self) -> SubscriptionBatch | None:
         return self.portions.pop(0) if self.portions else None
 
-    def subscriptions_heard(self, number: int) -> None:
+    def confirm_subscriptions(self, number: int) -> None:
         self.told.append(number)
 
-    def change_interest(
+    def update_peer_subscriptions(
         self, node_id: str, link: str, topic: str, added: Sequence[bytes], removed: Sequence[bytes]
     ) -> None:
         self.told.append((node_id, link, topic, tuple(added), tuple(removed)))
 
-    def renew_interest(self, node_id: str) -> None:
+    def begin_peer_resync(self, node_id: str) -> None:
         self.told.append(("renew", node_id))
 
-    def complete_interest(self, node_id: str) -> None:
+    def finish_peer_resync(self, node_id: str) -> None:
         self.told.append(("complete", node_id))
 
 
@@ -62,22 +62,22 @@ class RecordingLinks:
     def __init__(self) -> None:
         self.told: list[tuple[str, ...]] = []
 
-    def hear(self, node_id: str, name: str) -> None:
+    def add_node(self, node_id: str, name: str) -> None:
         self.told.append(("hear", node_id, name))
 
     def link_to(self, node_id: str) -> str | None:
         return f"to-{node_id}" if ("hear", node_id, "node-7001.sock") in self.told else None
 
-    def want(self, node_id: str) -> None:
+    def ensure_link(self, node_id: str) -> None:
         self.told.append(("want", node_id))
 
     def forget(self, node_id: str) -> None:
         self.told.append(("forget", node_id))
 
-    def hear_nobody(self) -> None:
+    def handle_bus_lost(self) -> None:
         self.told.append(("nobody",))
 
-    def note_ended(self) -> None:
+    def handle_closed_links(self) -> None:
         self.told.append(("ended",))
 
 
@@ -96,10 +96,10 @@ async def test_a_bus_is_told_everything_first_and_then_what_is_new(nursery: trio
         ]
         # Nobody waits to hear that something is not wanted any more.
         engine.portions = [(False, [("shard", [], [b"s"])], False, 2)]
-        link.fetch()
+        link.handle_engine_changes()
         assert await said.receive() == NodeSubscriptions(topic=SubscriptionKind.SHARD, removed=(b"s",))
         engine.portions = [(False, [("shard", [b"t"], [b"u"])], False, 4)]
-        link.fetch()
+        link.handle_engine_changes()
         assert [await said.receive() for _ in range(3)] == [
             NodeSubscriptions(topic=SubscriptionKind.SHARD, removed=(b"u",)),
             NodeSubscriptions(topic=SubscriptionKind.SHARD, added=(b"t",)),

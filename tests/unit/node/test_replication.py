@@ -57,7 +57,7 @@ class FollowingEngine:
     def become_primary(self) -> None:
         self.told.append(("become_primary",))
 
-    def follow(
+    def attach_primary_link(
         self,
         fd: int,
         *,
@@ -77,7 +77,7 @@ class FollowingEngine:
     def replication(self) -> dict[str, str | int]:
         return self.state
 
-    def set_link_problem(self, problem: str) -> None:
+    def set_link_error(self, problem: str) -> None:
         self.problems.append(problem)
 
     def config_get(self, pattern: str) -> dict[str, str]:
@@ -86,7 +86,7 @@ class FollowingEngine:
     def connect_tls(self, host: str) -> NoReturn:
         raise AssertionError("the settings want no TLS")
 
-    def secure(self, fd: int, tls: object) -> None:
+    def attach_tls(self, fd: int, tls: object) -> None:
         raise AssertionError("the settings want no TLS")
 
     def close(self) -> None:
@@ -174,7 +174,7 @@ async def test_the_socket_is_handed_over_with_what_was_read_behind_the_answer(
     address = await Primary(nursery, [answering(FULL)]).start()
     with trio.fail_after(WAIT_TIMEOUT_S):
         followed = engine.followed
-        link.follow(address)
+        link.replicate_from(address)
         await followed.wait()
     assert engine.told == [("set_primary", HOST, address.port), ("follow", ID, 10, True, b"$EOF:")]
     assert engine.connection is not None
@@ -193,7 +193,7 @@ async def test_a_primary_that_does_not_let_us_follow_is_asked_again(
     address = await primary.start()
     with trio.fail_after(WAIT_TIMEOUT_S):
         followed = engine.followed
-        link.follow(address)
+        link.replicate_from(address)
         await followed.wait()
     assert primary.arrivals == 4
     nursery.cancel_scope.cancel()
@@ -205,12 +205,12 @@ async def test_a_link_that_the_engine_lost_is_made_anew_from_where_the_data_is(
     address = await Primary(nursery, [answering(FULL), answering(b"+CONTINUE\r\n")]).start()
     with trio.fail_after(WAIT_TIMEOUT_S):
         followed = engine.followed
-        link.follow(address)
+        link.replicate_from(address)
         await followed.wait()
         engine.state = {"replication_id": ID, "offset": 25}
         followed = engine.followed
         engine.events.append(("link-down", "connection reset"))
-        link.fetch_events()
+        link.handle_events()
         await followed.wait()
     assert engine.told[-1] == ("follow", ID, 25, False, b"")
     nursery.cancel_scope.cancel()
@@ -227,14 +227,14 @@ async def test_a_link_that_is_lost_again_and_again_is_in_the_log_once_and_in_inf
     caplog.set_level("INFO")
     with trio.fail_after(WAIT_TIMEOUT_S):
         followed = engine.followed
-        link.follow(address)
+        link.replicate_from(address)
         for number in range(5):
             await followed.wait()
             followed = engine.followed
             if number == 4:
                 monkeypatch.setattr(replication, "STABLE_LINK_MS", 1)
             engine.events.append(("link-down", "it was closed"))
-            link.fetch_events()
+            link.handle_events()
         await followed.wait()
         while engine.problems[-1]:
             await trio.lowlevel.checkpoint()
@@ -264,22 +264,22 @@ async def test_what_cannot_be_run_costs_one_full_sync_and_then_the_link_stands_s
     with trio.fail_after(WAIT_TIMEOUT_S):
         for events in ([("not-run", "VADD")], [("synced",), ("not-run", "VADD")]):
             followed = engine.followed
-            link.follow(address)
+            link.replicate_from(address)
             await followed.wait()
             await trio.testing.wait_all_tasks_blocked()
             engine.events = [*events, ("link-down", "VADD of the key v can't be run")]
-            link.fetch_events()
+            link.handle_events()
         await trio.testing.wait_all_tasks_blocked()
-    assert (asked, primary.arrivals, link.stands_still) == ([ID.encode(), b"?"], 2, True)
+    assert (asked, primary.arrivals, link.is_stopped) == ([ID.encode(), b"?"], 2, True)
     assert "stands still" in engine.problems[-1]
     assert "VADD of the key v" in engine.problems[-1]
     with trio.fail_after(WAIT_TIMEOUT_S):
         followed = engine.followed
-        link.follow(address)
-        assert link.stands_still
-        link.follow(address, anew=True)
+        link.replicate_from(address)
+        assert link.is_stopped
+        link.replicate_from(address, retry_if_stopped=True)
         await followed.wait()
-    assert (asked[2:], link.stands_still) == ([b"?"], False)
+    assert (asked[2:], link.is_stopped) == ([b"?"], False)
     nursery.cancel_scope.cancel()
 
 
@@ -290,10 +290,10 @@ async def test_another_primary_ends_what_is_under_way_with_the_one_before(
     other = await Primary(nursery, [answering(FULL)]).start()
     with trio.fail_after(WAIT_TIMEOUT_S):
         followed = engine.followed
-        link.follow(mute)
+        link.replicate_from(mute)
         await trio.testing.wait_all_tasks_blocked()
-        link.follow(other)
-        link.follow(other)
+        link.replicate_from(other)
+        link.replicate_from(other)
         await followed.wait()
     kinds = [told[0] for told in engine.told]
     assert kinds == ["set_primary", "set_primary", "follow"]
@@ -305,12 +305,12 @@ async def test_who_leads_follows_nobody_any_more(
 ) -> None:
     primary = Primary(nursery, [answering(LATER)])
     address = await primary.start()
-    link.lead()
+    link.become_primary()
     with trio.fail_after(WAIT_TIMEOUT_S):
-        link.follow(address)
+        link.replicate_from(address)
         while not primary.arrivals:
             await trio.lowlevel.checkpoint()
-        link.lead()
+        link.become_primary()
         await trio.testing.wait_all_tasks_blocked(0.02)
         arrivals = primary.arrivals
         await trio.testing.wait_all_tasks_blocked(0.02)
@@ -326,7 +326,7 @@ async def test_a_mute_primary_is_given_up_after_repl_timeout(
     address = await Primary(nursery, [say_nothing]).start()
     caplog.set_level("INFO")
     with trio.fail_after(WAIT_TIMEOUT_S):
-        link.follow(address)
+        link.replicate_from(address)
         while "no answer in time" not in caplog.text:
             await trio.lowlevel.checkpoint()
     nursery.cancel_scope.cancel()

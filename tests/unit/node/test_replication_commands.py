@@ -5,14 +5,14 @@ import random
 import pytest
 from unit.node.test_replication import FollowingEngine
 
-from pycluster.node.answers import OK, CommandError, Simple
-from pycluster.node.commands.handling import Call
+from pycluster.node.answers import OK, CommandError, SimpleString
+from pycluster.node.commands.handling import CommandCall
 from pycluster.node.commands.replication import ReplicationCommands
 from pycluster.node.replication.replication import PrimaryLink
 
 
-def call(*words: bytes) -> Call:
-    return Call(arguments=words)
+def call(*words: bytes) -> CommandCall:
+    return CommandCall(arguments=words)
 
 
 def test_a_node_alone_follows_whom_it_is_told_to_and_then_nobody() -> None:
@@ -20,7 +20,7 @@ def test_a_node_alone_follows_whom_it_is_told_to_and_then_nobody() -> None:
     replicaof = ReplicationCommands(PrimaryLink(engine, 1, random.Random(1))).table()["SLAVEOF"]
     assert replicaof(call(b"no", b"ONE")) == OK
     assert replicaof(call(b"there", b"7000")) == OK
-    assert replicaof(call(b"there", b"7000")) == Simple("OK Already connected to specified master")
+    assert replicaof(call(b"there", b"7000")) == SimpleString("OK Already connected to specified master")
     assert replicaof(call(b"NO", b"one")) == OK
     assert engine.told == [("set_primary", "there", 7000), ("become_primary",)]
 

@@ -9,7 +9,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from pycluster.node.process.restart_file import RestartFile
-from pycluster.node.process.turns import Turns
+from pycluster.node.process.turns import TurnNotifier
 
 
 @attrs.define
@@ -18,7 +18,7 @@ class Engine:
 
     settings: dict[str, str] = attrs.field(factory=dict)
     state: dict[str, Any] = attrs.field(factory=lambda: {"role": "replica", "link": "down"})
-    is_aof_beginning: bool = False
+    is_aof_base_missing: bool = False
 
     def config_get(self, pattern: str) -> dict[str, str]:
         return {"save": "", "appendonly": "no", "dbfilename": "dump.rdb", **self.settings}
@@ -53,7 +53,7 @@ async def test_it_stays_until_the_data_is_held_elsewhere(
     settings: dict[str, str], state: dict[str, Any], left: list[str], tmp_path: Path
 ) -> None:
     (tmp_path / "restart.rdb").write_bytes(b"")
-    engine, copy, turns = Engine(settings, is_aof_beginning=True), Copy(), Turns()
+    engine, copy, turns = Engine(settings, is_aof_base_missing=True), Copy(), TurnNotifier()
     async with trio.open_nursery() as tasks:
         tasks.start_soon(RestartFile(tmp_path, engine, copy, turns).run)
         await wait_all_tasks_blocked()
@@ -62,6 +62,6 @@ async def test_it_stays_until_the_data_is_held_elsewhere(
         copy.changed.set()
         await wait_all_tasks_blocked()
         assert names(tmp_path) == left
-        engine.is_aof_beginning = False
-        turns.turned()
+        engine.is_aof_base_missing = False
+        turns.notify()
     assert "restart.rdb" not in names(tmp_path)

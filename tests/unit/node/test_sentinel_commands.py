@@ -10,12 +10,12 @@ from unit.cluster.plans import CLUSTER_ID, node_id, run_id
 
 from pycluster.cluster.messages.known_view import CachedView
 from pycluster.cluster.view import AnnouncedAddress, ClusterView, Health, NodeRecord, Role
-from pycluster.node.answers import Answer, CommandError, Simple
-from pycluster.node.commands.cluster import Standing
+from pycluster.node.answers import CommandError, CommandReply, SimpleString
+from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
-from pycluster.node.commands.handling import Call
+from pycluster.node.commands.handling import CommandCall
 from pycluster.node.commands.sentinel import SentinelCommands, known_address
-from pycluster.node.member.switch_news import DELAY_S, SwitchNews
+from pycluster.node.member.switch_news import DELAY_S, SwitchMasterNotifier
 
 PORT = 6379
 
@@ -58,9 +58,9 @@ HOSTS = view(
 
 
 def ask(words: str, shown: ClusterView = HERE, *, asked: int = 0, came_to: str = "192.0.2.1") -> Any:
-    standing = Standing(
+    standing = ClusterState(
         replies=ClusterReplies(shown, node_id(asked)),
-        heard=True,
+        has_view=True,
         serving=True,
         counters=LinkCounters(),
         offsets=lambda: {node_id(1): 70},
@@ -68,11 +68,11 @@ def ask(words: str, shown: ClusterView = HERE, *, asked: int = 0, came_to: str =
     return answer_of(words, standing, came_to)
 
 
-def answer_of(words: str, standing: Standing, came_to: str = "192.0.2.1") -> Any:
+def answer_of(words: str, standing: ClusterState, came_to: str = "192.0.2.1") -> Any:
     subcommand, *arguments = words.split()
     handler = SentinelCommands(lambda: standing, Settings()).table()[f"SENTINEL {subcommand}"]
-    call = Call(arguments=tuple(map(str.encode, arguments)), local_address=came_to)
-    return cast(Answer, handler(call))
+    call = CommandCall(arguments=tuple(map(str.encode, arguments)), local_address=came_to)
+    return cast(CommandReply, handler(call))
 
 
 @pytest.mark.parametrize("asked", [0, 1])
@@ -117,7 +117,7 @@ def test_the_other_hosts_are_the_other_sentinels() -> None:
     primary = ask("MASTER any", HOSTS)
     assert (primary["num-other-sentinels"], primary["quorum"]) == ("2", "2")
     expected = "OK 2 usable Sentinels. Quorum and failover authorization can be reached"
-    assert ask("CKQUORUM any", HOSTS) == Simple(expected)
+    assert ask("CKQUORUM any", HOSTS) == SimpleString(expected)
 
 
 def test_without_a_primary_the_master_is_down() -> None:
@@ -127,7 +127,9 @@ def test_without_a_primary_the_master_is_down() -> None:
 
 def test_a_node_that_has_heard_nothing_says_so() -> None:
     replies = ClusterReplies(HERE, node_id(0))
-    unheard = Standing(replies=replies, heard=False, serving=False, counters=LinkCounters(), offsets=dict)
+    unheard = ClusterState(
+        replies=replies, has_view=False, serving=False, counters=LinkCounters(), offsets=dict
+    )
     with pytest.raises(CommandError, match=r"^CLUSTERDOWN"):
         answer_of("MASTERS", unheard)
 
@@ -136,7 +138,7 @@ def test_a_node_that_has_heard_nothing_says_so() -> None:
 class Published:
     messages: list[bytes] = attrs.field(factory=list)
 
-    def announce(self, channel: bytes, message: bytes) -> None:
+    def publish(self, channel: bytes, message: bytes) -> None:
         assert channel == b"+switch-master"
         self.messages.append(message)
 
@@ -160,11 +162,11 @@ async def test_a_new_primary_publishes_the_change(
     mock_clock: trio.testing.MockClock, node: int, views: list[ClusterView], news: list[bytes]
 ) -> None:
     published = Published()
-    switches = SwitchNews(node_id(node), published, lambda: ["a", "b"], known_address)
+    switches = SwitchMasterNotifier(node_id(node), published, lambda: ["a", "b"], known_address)
     async with trio.open_nursery() as tasks:
         tasks.start_soon(switches.run)
         for each in views:
-            switches.follow(CachedView(each))
+            switches.handle_view(CachedView(each))
         await wait_all_tasks_blocked()
         assert published.messages == []
         mock_clock.jump(DELAY_S)
@@ -177,7 +179,7 @@ async def test_an_address_that_does_not_suit_all_clients_is_not_published(
     mock_clock: trio.testing.MockClock,
 ) -> None:
     published = Published()
-    switches = SwitchNews(node_id(1), published, lambda: ["a"], known_address)
+    switches = SwitchMasterNotifier(node_id(1), published, lambda: ["a"], known_address)
     everywhere = [
         view(record(0, host="0.0.0.0", leads=first), record(1, host="0.0.0.0", leads=not first))
         for first in (True, False)
@@ -185,7 +187,7 @@ async def test_an_address_that_does_not_suit_all_clients_is_not_published(
     async with trio.open_nursery() as tasks:
         tasks.start_soon(switches.run)
         for each in everywhere:
-            switches.follow(CachedView(each))
+            switches.handle_view(CachedView(each))
         await wait_all_tasks_blocked()
         mock_clock.jump(DELAY_S)
         await wait_all_tasks_blocked()

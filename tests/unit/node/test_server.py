@@ -23,7 +23,7 @@ from pycluster.node._engine import EngineError, key_slot
 from pycluster.node.member import process as member_server
 from pycluster.node.member.process import serve_member
 from pycluster.node.spec import NodeSpec
-from pycluster.node.standalone import OpenNode, StandaloneSpec, open_standalone
+from pycluster.node.standalone import ListeningNode, StandaloneSpec, open_standalone
 from pycluster.node.standalone_server import serve_standalone
 from pycluster.runtime.client_sockets import remove_dead
 
@@ -86,7 +86,7 @@ def bus_spec(tmp_path: Path, ports: list[int]) -> BusSpec:
     return BusSpec(cluster_id=CLUSTER_ID, directory=tmp_path)
 
 
-def node_alone(settings: Mapping[str, str] | None = None) -> OpenNode:
+def node_alone(settings: Mapping[str, str] | None = None) -> ListeningNode:
     """A node without a cluster, at a port of its own."""
     return open_standalone(StandaloneSpec(settings=settings or {}, bind=HOST, port=0))
 

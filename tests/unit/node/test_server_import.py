@@ -3,8 +3,8 @@
 import pytest
 
 from pycluster.node.answers import OK, CommandError
-from pycluster.node.commands.handling import Call
-from pycluster.node.commands.server_import import OwnersLink
+from pycluster.node.commands.handling import CommandCall
+from pycluster.node.commands.server_import import ImportCapableLink
 from pycluster.node.replication.replication import PrimaryAddress
 
 SOURCE, OTHER = PrimaryAddress("old", 6379), PrimaryAddress("127.0.0.1", 7007)
@@ -16,10 +16,10 @@ class Link:
     def __init__(self):
         self.told = []
 
-    def follow(self, primary):
+    def replicate_from(self, primary):
         self.told.append(primary)
 
-    def lead(self):
+    def become_primary(self):
         self.told.append("lead")
 
     def stand_by(self):
@@ -27,32 +27,32 @@ class Link:
 
 
 def call(*words):
-    return Call(arguments=tuple(word.encode() for word in words), local_address="")
+    return CommandCall(arguments=tuple(word.encode() for word in words), local_address="")
 
 
 def test_an_owner_follows_a_source_until_told_to_lead():
     link = Link()
-    owner = OwnersLink(link)
-    owner.lead()
+    owner = ImportCapableLink(link)
+    owner.become_primary()
     assert owner.replicaof(call("old", "6379")) is OK
     # A new version of the shard's entry changes nothing about that.
-    owner.lead()
+    owner.become_primary()
     assert owner.replicaof(call("no", "one")) is OK
     assert link.told == ["lead", SOURCE, "lead"]
 
 
 def test_another_owner_ends_it():
     link = Link()
-    owner = OwnersLink(link)
-    owner.lead()
+    owner = ImportCapableLink(link)
+    owner.become_primary()
     owner.replicaof(call("old", "6379"))
-    owner.follow(OTHER)
-    owner.lead()
+    owner.replicate_from(OTHER)
+    owner.become_primary()
     assert link.told == ["lead", SOURCE, OTHER, "lead"]
 
 
 def test_a_replica_follows_nobody_else():
-    owner = OwnersLink(Link())
-    owner.follow(OTHER)
+    owner = ImportCapableLink(Link())
+    owner.replicate_from(OTHER)
     with pytest.raises(CommandError, match="not allowed in cluster mode"):
         owner.replicaof(call("old", "6379"))

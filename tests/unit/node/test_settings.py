@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from pycluster.node._engine import settings
-from pycluster.node.ineffective import Ineffective
+from pycluster.node.ineffective import NoOpSettingsWarner
 
 COMPATIBILITY = Path(__file__).parents[3] / "docs" / "compatibility.md"
 
@@ -18,7 +18,7 @@ def test_settings_without_effect_are_documented() -> None:
 
 
 def test_each_is_named_once_for_every_value(caplog: pytest.LogCaptureFixture) -> None:
-    ineffective = Ineffective()
+    ineffective = NoOpSettingsWarner()
     for threads in ("1", "4", "4", "8", "1"):
-        ineffective.name({"io-threads": threads, "maxmemory": "100"})
+        ineffective.check({"io-threads": threads, "maxmemory": "100"})
     assert caplog.messages == ["without effect here: io-threads"] * 3

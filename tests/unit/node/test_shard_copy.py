@@ -12,10 +12,10 @@ from pycluster.cluster.charter.charter import Incarnation
 from pycluster.cluster.copies import MAX_REPLICA_LAG_MS, ReplicationPosition
 from pycluster.cluster.messages.runs import NodeDirective, ReplicationState
 from pycluster.node import _engine
-from pycluster.node.process.loading import Stored
-from pycluster.node.process.turns import Turns
+from pycluster.node.process.loading import StoredData
+from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.data_origin import DataOrigin
-from pycluster.node.replication.shard_copy import NO_FAILOVER, ShardCopy
+from pycluster.node.replication.shard_copy import NO_FAILOVER, ShardState
 from pycluster.runtime import clock
 
 HERE, THERE = "5" * 40, "6" * 40
@@ -60,8 +60,8 @@ class CopyingEngine:
 
     def set_in_sync_replicas(self, in_sync_set: Sequence[str], next: Sequence[str] | None = None) -> None: ...
 
-    def is_confirmed_by(self, runs: Sequence[str]) -> bool:
-        return not runs
+    def is_confirmed_by(self, run_ids: Sequence[str]) -> bool:
+        return not run_ids
 
     def pause_writes(self, reason: str) -> int:
         return len(reason)
@@ -70,7 +70,7 @@ class CopyingEngine:
 
 
 class Link:
-    linked_run: str | None = None
+    linked_run_id: str | None = None
 
     def stand_by(self) -> None: ...
 
@@ -83,10 +83,12 @@ class Node:
     ) -> None:
         self.engine = CopyingEngine()
         place = (1, "history", 7, shard_id) if shard_id else None
-        stored = None if written_ms is None else Stored("dump.rdb", directory / "dump.rdb", place, written_ms)
+        stored = (
+            None if written_ms is None else StoredData("dump.rdb", directory / "dump.rdb", place, written_ms)
+        )
         origin = DataOrigin(directory, stored, kept)
         self.link = Link()
-        self.copy = ShardCopy(self.engine, self.link, Turns(), origin, written_ms)
+        self.copy = ShardState(self.engine, self.link, TurnNotifier(), origin, written_ms)
         self.copy._is_loaded = True
 
     def say(self) -> ReplicationState:
@@ -97,12 +99,12 @@ class Node:
     def belong(self, shard_id: str, *, leads: bool = False) -> None:
         """The charter has the node in this shard; its link with the owner before is cut by then."""
         self.copy.handle_entry(1, OWNER, ())
-        self.engine.link, self.link.linked_run = "down", None
-        self.copy.handle_role(shard_id, leads=leads)
+        self.engine.link, self.link.linked_run_id = "down", None
+        self.copy.handle_role(shard_id, is_primary=leads)
 
     def sync(self, run: str = OWNER) -> None:
         """It gets all data of the owner."""
-        self.engine.link, self.link.linked_run = "up", run
+        self.engine.link, self.link.linked_run_id = "up", run
         self.copy.handle_change()
 
 
@@ -177,7 +179,7 @@ def test_an_owner_names_the_copies_that_count_and_a_replica_none(tmp_path: Path)
 
 
 def test_the_engine_counts_copies_by_the_same_measure() -> None:
-    assert _engine.COUNTS_WITHIN_MS == MAX_REPLICA_LAG_MS
+    assert _engine.IN_SYNC_LAG_MAX_MS == MAX_REPLICA_LAG_MS
 
 
 def test_only_an_entry_that_is_another_has_the_copy_reported_anew(tmp_path: Path) -> None:
@@ -216,13 +218,13 @@ def test_the_place_has_the_version_in_which_the_data_was_the_owners(tmp_path: Pa
     assert node.say().position.version == 1
     # The owner goes on under a later version.
     node.copy.handle_entry(2, OWNER, ())
-    node.copy.handle_role(HERE, leads=False)
+    node.copy.handle_role(HERE, is_primary=False)
     assert node.say().position.version == 2
     # Another one owns the data, and the link is still with the first.
     node.copy.handle_entry(3, "e" * 40, ())
-    node.copy.handle_role(HERE, leads=False)
+    node.copy.handle_role(HERE, is_primary=False)
     assert node.say().position.version == 2
-    node.copy.handle_role(HERE, leads=True)
+    node.copy.handle_role(HERE, is_primary=True)
     assert node.say().position.version == 3
 
 
@@ -243,7 +245,7 @@ async def test_a_copy_whose_link_breaks_in_a_hand_over_goes_on_following_until_i
         tasks.start_soon(node.copy.run)
         node.copy.handle_directive(directive)
         await wait_all_tasks_blocked()
-        assert not node.copy.is_sealed
+        assert not node.copy.is_fenced
         node.engine.offset = 9
         node.sync()
         node.copy.handle_directive(directive)

@@ -11,10 +11,10 @@ from pycluster.cluster.care.charter_view import build_view
 from pycluster.cluster.charter.changes import AtomicChanges, apply_changes
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.messages.requests import ChangeSlots
-from pycluster.node.answers import OK, Answer, CommandError
-from pycluster.node.commands.cluster import Standing
+from pycluster.node.answers import OK, CommandError, CommandReply
+from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
-from pycluster.node.commands.handling import Call
+from pycluster.node.commands.handling import CommandCall
 from pycluster.node.commands.slots import SlotCommands
 
 
@@ -26,10 +26,12 @@ class Node:
     cluster_map: ClusterMap = attrs.field(factory=planned_cluster_map)
     keys: dict[int, int] = attrs.field(factory=dict)
 
-    def standing(self) -> Standing:
+    def standing(self) -> ClusterState:
         """As the node has it."""
         replies = ClusterReplies(build_view(self.cluster_map, {}, version=1), node_id(self.index))
-        return Standing(replies=replies, heard=True, serving=True, counters=LinkCounters(), offsets=dict)
+        return ClusterState(
+            replies=replies, has_view=True, serving=True, counters=LinkCounters(), offsets=dict
+        )
 
     def count_keys_in_slot(self, slot: int) -> int:
         """As the engine."""
@@ -47,14 +49,14 @@ class Node:
         self.cluster_map = changed
         return ""
 
-    async def run(self, command: str) -> Answer:
+    async def run(self, command: str) -> CommandReply:
         """Run a command; node numbers stand for ids."""
         name, *words = command.split()
         arguments = tuple(
             node_id(int(word[1:])).encode() if word.startswith("@") else word.encode() for word in words
         )
         handler = SlotCommands(self.standing, self, self.change).table()[f"CLUSTER {name}"]
-        return await cast(Awaitable[Answer], handler(Call(arguments=arguments)))
+        return await cast(Awaitable[CommandReply], handler(CommandCall(arguments=arguments)))
 
     def slots(self, index: int) -> str:
         """Slots of a node, with those that are open."""

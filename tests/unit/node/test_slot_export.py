@@ -15,8 +15,8 @@ from unit.cluster.plans import node_id, planned_view, run_of
 from pycluster.cluster.messages.local import TopologyUpdate
 from pycluster.cluster.messages.runs import ExportDirective, ExportReport
 from pycluster.cluster.slots import SlotRange, bitmap
-from pycluster.node.process.turns import Turns
-from pycluster.node.replication.import_link import Destination
+from pycluster.node.process.turns import TurnNotifier
+from pycluster.node.replication.import_link import MigrationTarget
 from pycluster.node.replication.replication import PrimaryAddress
 from pycluster.node.replication.slot_export import SlotExport
 
@@ -55,7 +55,7 @@ class ExportingEngine:
     def connect_tls(self, host: str) -> NoReturn:
         raise AssertionError("the settings want no TLS")
 
-    def secure(self, fd: int, tls: object) -> None:
+    def attach_tls(self, fd: int, tls: object) -> None:
         raise AssertionError("the settings want no TLS")
 
     def export_slots(self, fd: int, *, slots: bytes, received: bytes) -> None:
@@ -127,7 +127,7 @@ class Sending:
 
     def __init__(self, taker: Taker, nursery: trio.Nursery) -> None:
         self.engine = ExportingEngine()
-        self.turns = Turns()
+        self.turns = TurnNotifier()
         self.export = SlotExport(self.engine, self.turns)
         self.export.on_change = self.engine.notice
         self._taker = taker
@@ -136,7 +136,9 @@ class Sending:
     def place(self, *imports: tuple[int, int]) -> None:
         """The charter has these imports, by number and since when."""
         node = PrimaryAddress("127.0.0.1", self._taker.port)
-        self.export.handle_imports({number: Destination(node=node, since=since) for number, since in imports})
+        self.export.handle_imports(
+            {number: MigrationTarget(node=node, since=since) for number, since in imports}
+        )
 
     async def report(self) -> ExportReport:
         """The next report that there is."""
@@ -208,17 +210,17 @@ async def test_clients_are_sent_on_when_the_next_owner_knows_that_it_is(
     applied = trio.Event()
 
     async def apply() -> None:
-        await sending.export.wait_taken(update)
+        await sending.export.wait_for_target(update)
         applied.set()
 
     with trio.fail_after(WAIT_TIMEOUT_S):
         # That of another node, or of other slots, is applied at once.
-        await sending.export.wait_taken(attrs.evolve(update, nodes=planned_view().nodes[1:]))
+        await sending.export.wait_for_target(attrs.evolve(update, nodes=planned_view().nodes[1:]))
         nursery.start_soon(apply)
         await trio.testing.wait_all_tasks_blocked()
         assert not applied.is_set()
         sending.engine.state = {**STATE, "problem": "the target has closed the connection"}
-        sending.turns.turned()
+        sending.turns.notify()
         await applied.wait()
 
 

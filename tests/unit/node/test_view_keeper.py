@@ -7,16 +7,16 @@ from unit.cluster.plans import planned_view
 
 from pycluster.cluster.messages.known_view import CachedView
 from pycluster.files.view_file import load_view
-from pycluster.node.member.view_keeper import ViewKeeper
+from pycluster.node.member.view_keeper import ViewSaver
 
 
 async def test_the_newest_view_is_kept_when_the_node_ends(tmp_path, mock_clock):
-    keeper, view = ViewKeeper(tmp_path), planned_view()
+    keeper, view = ViewSaver(tmp_path), planned_view()
     newest = attrs.evolve(view, current_epoch=view.current_epoch + 1)
     async with trio.open_nursery() as tasks:
         tasks.start_soon(keeper.run)
         for each in (view, newest):
-            keeper.keep(CachedView(each))
+            keeper.schedule_save(CachedView(each))
         await wait_all_tasks_blocked()
         assert load_view(tmp_path) is None
         tasks.cancel_scope.cancel()

@@ -9,7 +9,7 @@ import trio
 
 from pycluster.client import Cluster
 from pycluster.client.errors import ClusterError
-from pycluster.node.replication.handshake import HandshakeError, Introduction
+from pycluster.node.replication.handshake import HandshakeError, ReplicaInfo
 from pycluster.node.replication.replication import PrimaryAddress, connect
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.links.probe import Target, ask, ask_blocking, client_settings_of, execute
@@ -62,11 +62,11 @@ def impostor(request: pytest.FixtureRequest) -> Iterator[Impostor]:
 
 
 def follow(config: ClusterConfig, target: Target) -> None:
-    introduction = Introduction(password=PASSWORD)
+    introduction = ReplicaInfo(password=PASSWORD)
     address = PrimaryAddress(target.host, target.port, is_member=True)
 
     async def run() -> None:
-        await connect(address, introduction, silence_max_s=5, secret=config.secret)
+        await connect(address, introduction, timeout_s=5, secret=config.secret)
 
     trio.run(run)
 
