@@ -54,7 +54,7 @@ def run(spec: BusSpec) -> ExecRequest | None:
 
     Returns the program that must replace this process, if a replacement was requested.
     """
-    logs.setup("bus", log_format=spec.log_format, file=spec.log_file, output=logs.OUTPUT)
+    logs.setup("bus", log_format=spec.log_format, file=spec.log_file, output=logs.STD_OUTPUT_FDS)
     # Keep running when the terminal closes.
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:

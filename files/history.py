@@ -13,7 +13,7 @@ from pycluster.cluster.care.shard_care import PrimaryChange
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.wire import LATER
-from pycluster.runtime.text import lines_of
+from pycluster.runtime.text import split_lines
 
 log = logging.getLogger(__name__)
 
@@ -166,5 +166,5 @@ def last_lines(path: Path, bytes_max: int) -> list[str]:
     with path.open("rb") as file:
         begin = max(file.seek(0, os.SEEK_END) - bytes_max, 0)
         file.seek(begin)
-        lines = lines_of(file.read().decode("utf-8", "replace"))
+        lines = split_lines(file.read().decode("utf-8", "replace"))
     return lines[1:] if begin else lines

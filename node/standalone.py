@@ -66,7 +66,7 @@ class StandaloneSpec(NamedTuple):
     config_file: str = ""
     settings_file: "SettingsFile | None" = None
     on_listening: Callable[[], None] = lambda: None
-    on_ready: Callable[[], None] = service_manager.say_ready
+    on_ready: Callable[[], None] = service_manager.notify_ready
 
 
 class ListeningNode(NamedTuple):

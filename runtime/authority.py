@@ -19,28 +19,28 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 SCRYPT_COST = 2**14
 """The CA's public key is public, so derivation must be slow to resist brute-forcing a human-chosen secret."""
 P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
-HOST_NAME = "pycluster host"
+HOST_COMMON_NAME = "pycluster host"
 
-_FIRST_DAY = datetime(1970, 1, 1, tzinfo=UTC)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # The RFC 5280 (4.1.2.5) value for a certificate without an expiration date.
-_NO_END = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
+_NO_EXPIRY = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 
 
 @attrs.frozen
-class Authority:
+class CertificateAuthority:
     """The cluster's CA, which signs host certificates."""
 
     key: ec.EllipticCurvePrivateKey = attrs.field(repr=False)
 
     @classmethod
-    def of(cls, secret: str) -> Self:
+    def from_secret(cls, secret: str) -> Self:
         """Derive the CA from the cluster secret. Takes tens of milliseconds."""
         data = hashlib.scrypt(secret.encode(), salt=b"pycluster authority", n=SCRYPT_COST, r=8, p=1, dklen=48)
         number = int.from_bytes(data, "big") % (P256_ORDER - 1) + 1
         return cls(ec.derive_private_key(number, ec.SECP256R1()))
 
     @classmethod
-    def read(cls, key_pem: bytes) -> Self:
+    def from_pem(cls, key_pem: bytes) -> Self:
         """Load the CA from a PEM private key. Raises ValueError unless it is a valid EC key."""
         key = serialization.load_pem_private_key(key_pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
@@ -50,21 +50,21 @@ class Authority:
     @property
     def key_pem(self) -> bytes:
         """The CA's private key as unencrypted PKCS#8 PEM."""
-        return pem_of(self.key)
+        return key_to_pem(self.key)
 
     def certificate_pem(self) -> bytes:
         """Return the self-signed CA certificate, with which peers verify host certificates."""
         public_key = self.key.public_key()
         usage = _key_usage(signs_certificates=True)
         certificate = (
-            _builder(self._name, self._name, public_key, _FIRST_DAY, _NO_END)
+            _builder(self._name, self._name, public_key, _EPOCH, _NO_EXPIRY)
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(usage, critical=True)
             .sign(self.key, hashes.SHA256())
         )
         return certificate.public_bytes(serialization.Encoding.PEM)
 
-    def has_made(self, certificate_pem: bytes) -> bool:
+    def is_own_certificate(self, certificate_pem: bytes) -> bool:
         """Return whether `certificate_pem` is this CA's own certificate."""
         try:
             certificate = x509.load_pem_x509_certificate(certificate_pem)
@@ -72,15 +72,19 @@ class Authority:
             return False
         return certificate.subject == self._name and certificate.public_key() == self.key.public_key()
 
-    def certify(
-        self, key: ec.EllipticCurvePrivateKey, names: Iterable[str], begins: datetime, valid_for: timedelta
+    def issue(
+        self,
+        key: ec.EllipticCurvePrivateKey,
+        names: Iterable[str],
+        not_before: datetime,
+        valid_for: timedelta,
     ) -> bytes:
         """Issue a host certificate for these hostnames and IP addresses, valid for server and client auth."""
-        subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, HOST_NAME)])
+        subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, HOST_COMMON_NAME)])
         usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
         issuer_key = x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key())
         certificate = (
-            _builder(subject, self._name, key.public_key(), begins, begins + valid_for)
+            _builder(subject, self._name, key.public_key(), not_before, not_before + valid_for)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_key_usage(signs_certificates=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
@@ -103,10 +107,10 @@ def new_key() -> ec.EllipticCurvePrivateKey:
 
 def read_key(key_pem: bytes) -> ec.EllipticCurvePrivateKey:
     """Load a host's PEM private key. Raises ValueError unless it is a valid EC key."""
-    return Authority.read(key_pem).key
+    return CertificateAuthority.from_pem(key_pem).key
 
 
-def pem_of(key: ec.EllipticCurvePrivateKey) -> bytes:
+def key_to_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
     """Serialize a private key as unencrypted PKCS#8 PEM."""
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -117,8 +121,8 @@ def _builder(
     subject: x509.Name,
     issuer: x509.Name,
     public_key: ec.EllipticCurvePublicKey,
-    begins: datetime,
-    ends: datetime,
+    not_before: datetime,
+    not_after: datetime,
 ) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
@@ -126,8 +130,8 @@ def _builder(
         .issuer_name(issuer)
         .public_key(public_key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(begins)
-        .not_valid_after(ends)
+        .not_valid_before(not_before)
+        .not_valid_after(not_after)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(public_key), critical=False)
     )
 

@@ -14,7 +14,7 @@ ADDRESSES_MAX = 16
 # Redis's wildcards for all IPv4 and all IPv6 addresses.
 _WILDCARDS = {"*": "0.0.0.0", "::*": "::"}
 # The errno values from binding to an address or address family that this host does not have.
-MISSING = frozenset({
+ADDRESS_UNAVAILABLE_ERRNOS = frozenset({
     errno.EADDRNOTAVAIL,
     errno.EAFNOSUPPORT,
     errno.EPFNOSUPPORT,
@@ -66,13 +66,13 @@ def resolve_bind(text: str) -> dict[str, bool]:
     resolved: dict[str, bool] = {}
     for address in parse_bind(text):
         found = socket.getaddrinfo(address.host, None, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-        hosts = dict.fromkeys(_text(each) for *_, each in found)
+        hosts = dict.fromkeys(_format_address(each) for *_, each in found)
         for host in hosts:
             resolved.setdefault(host, address.is_optional or len(hosts) > 1)
     return resolved
 
 
-def _text(address: tuple[str, int] | tuple[str, int, int, int] | tuple[int, bytes]) -> str:
+def _format_address(address: tuple[str, int] | tuple[str, int, int, int] | tuple[int, bytes]) -> str:
     # A link-local address needs its interface, which getaddrinfo returns separately as the scope ID.
-    link = address[3] if len(address) == 4 else 0
-    return f"{address[0]!s}%{socket.if_indextoname(link)}" if link else str(address[0])
+    scope_id = address[3] if len(address) == 4 else 0
+    return f"{address[0]!s}%{socket.if_indextoname(scope_id)}" if scope_id else str(address[0])

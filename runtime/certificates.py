@@ -15,8 +15,8 @@ from typing import IO, Any, Self
 
 import attrs
 
-SOON_S = 14 * 86_400
-SOON_PART = 0.2
+EXPIRY_WARNING_S = 14 * 86_400
+EXPIRY_WARNING_FRACTION = 0.2
 """A certificate expires soon in its last two weeks, or in the last fifth of its lifetime if that is
 shorter.
 """
@@ -45,7 +45,9 @@ class Validity:
 
     def ends_soon(self, now_s: float) -> bool:
         """Return whether the certificate is due for renewal."""
-        return self.ends_s - now_s <= min(SOON_S, SOON_PART * (self.ends_s - self.begins_s))
+        return self.ends_s - now_s <= min(
+            EXPIRY_WARNING_S, EXPIRY_WARNING_FRACTION * (self.ends_s - self.begins_s)
+        )
 
     def warning(self, now_s: float) -> str:
         """Return a warning if the certificate is invalid or expires soon, otherwise ""."""
@@ -53,7 +55,7 @@ class Validity:
 
 
 @attrs.frozen(kw_only=True)
-class Pair:
+class KeyPair:
     """The paths of a certificate and its private key, and the key's passphrase."""
 
     cert_file: str
@@ -61,7 +63,7 @@ class Pair:
     key_pass: str = attrs.field(repr=False)
 
     @classmethod
-    def of(cls, settings: Mapping[str, str], prefix: str) -> Self:
+    def from_settings(cls, settings: Mapping[str, str], prefix: str) -> Self:
         """Read the pair from the settings that start with `prefix`. Unset fields are empty."""
         return cls(
             cert_file=settings.get(f"{prefix}-cert-file", ""),
@@ -73,7 +75,7 @@ class Pair:
         """Load the certificate and key into `context`. Raises CertificateError."""
         certificate, key = map(_read, (self.cert_file, self.key_file))
         try:
-            with _without_marks(self.cert_file) as cert_file, _without_marks(self.key_file) as key_file:
+            with _without_boms(self.cert_file) as cert_file, _without_boms(self.key_file) as key_file:
                 # Passing a password callback keeps OpenSSL from prompting on the terminal.
                 context.load_cert_chain(cert_file, key_file, lambda: self.key_pass)
         except ssl.SSLError as exc:
@@ -94,8 +96,8 @@ class TlsFiles:
     Outgoing connections use a separate client certificate if one is configured.
     """
 
-    pair: Pair
-    client_pair: Pair
+    pair: KeyPair
+    client_pair: KeyPair
     ca_cert_file: str = ""
     ca_cert_dir: str = ""
     protocols: str = ""
@@ -103,10 +105,10 @@ class TlsFiles:
     @classmethod
     def of(cls, settings: Mapping[str, str]) -> Self | None:
         """Return the files configured in `settings`, or None if no certificate is configured."""
-        pair = Pair.of(settings, "tls")
+        pair = KeyPair.from_settings(settings, "tls")
         if not pair.cert_file:
             return None
-        client_pair = Pair.of(settings, "tls-client")
+        client_pair = KeyPair.from_settings(settings, "tls-client")
         return cls(
             pair=pair,
             client_pair=client_pair if client_pair.cert_file else pair,
@@ -119,10 +121,10 @@ class TlsFiles:
     def between_hosts(cls, settings: Mapping[str, str]) -> Self | None:
         """Return the files for inter-host connections, or None if those do not use TLS."""
         files = cls.of(settings)
-        is_wanted = (
+        is_enabled = (
             files is not None and files.knows_authorities and settings.get("tls-cluster", "yes") == "yes"
         )
-        return files if is_wanted else None
+        return files if is_enabled else None
 
     @property
     def knows_authorities(self) -> bool:
@@ -153,7 +155,7 @@ class TlsFiles:
             context.num_tickets = 0
         (self.pair if server_side else self.client_pair).load_into(context)
         if self.knows_authorities:
-            _load_authorities(context, self.ca_cert_file, self.ca_cert_dir)
+            _load_ca_certificates(context, self.ca_cert_file, self.ca_cert_dir)
         return context
 
     def examine(self, *, between_hosts: bool) -> Validity:
@@ -171,7 +173,7 @@ class TlsFiles:
             # Use the certificate as its own trust anchor: clients decide which CAs they trust.
             server.verify_mode = ssl.CERT_NONE
             client.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-            _load_authorities(client, self.pair.cert_file, "")
+            _load_ca_certificates(client, self.pair.cert_file, "")
         for context in (server, client):
             context.verify_flags |= ssl.VerifyFlags(_NO_CHECK_TIME)
         try:
@@ -180,10 +182,10 @@ class TlsFiles:
             reason = exc.verify_message
             if "purpose" in reason:
                 reason = "extendedKeyUsage must include serverAuth, and also clientAuth for inter-host links"
-            whom = f" by {self.ca_cert_file or self.ca_cert_dir}" if between_hosts else ""
-            raise CertificateError(f"{self.pair.cert_file} is not accepted{whom}: {reason}") from exc
+            by_ca = f" by {self.ca_cert_file or self.ca_cert_dir}" if between_hosts else ""
+            raise CertificateError(f"{self.pair.cert_file} is not accepted{by_ca}: {reason}") from exc
         except ssl.SSLError as exc:
-            raise CertificateError(f"{self.pair.cert_file} is unusable: {words_of(exc)}") from exc
+            raise CertificateError(f"{self.pair.cert_file} is unusable: {ssl_error_reason(exc)}") from exc
 
     def _versions(self) -> tuple[ssl.TLSVersion, ssl.TLSVersion]:
         """Return the minimum and maximum protocol versions. Inter-host links require at least TLS 1.2."""
@@ -192,21 +194,21 @@ class TlsFiles:
         return min(wanted), max(wanted)
 
 
-def words_of(error: ssl.SSLError) -> str:
+def ssl_error_reason(error: ssl.SSLError) -> str:
     """Return OpenSSL's error reason as lowercase text."""
     return (error.reason or str(error)).replace("_", " ").lower()
 
 
-def _load_authorities(context: ssl.SSLContext, file: str, directory: str) -> None:
-    for each in [*([file] if file else []), *(_authorities_in(directory) if directory else [])]:
-        with _without_marks(each) as path:
+def _load_ca_certificates(context: ssl.SSLContext, file: str, directory: str) -> None:
+    for each in [*([file] if file else []), *(_ca_files_in(directory) if directory else [])]:
+        with _without_boms(each) as path:
             try:
                 context.load_verify_locations(path)
             except ssl.SSLError as exc:
                 raise CertificateError(f"{each} contains no certificate") from exc
 
 
-def _authorities_in(directory: str) -> list[str]:
+def _ca_files_in(directory: str) -> list[str]:
     """List the certificate files in a directory. OpenSSL alone would only find names created by
     ``rehash``.
     """
@@ -225,7 +227,7 @@ def _authorities_in(directory: str) -> list[str]:
 
 
 @contextmanager
-def _without_marks(path: str) -> Iterator[str]:
+def _without_boms(path: str) -> Iterator[str]:
     """Yield the path of the file, or of a copy without BOMs: OpenSSL skips a certificate that follows a
     BOM.
     """
@@ -261,9 +263,9 @@ def _read(path: str) -> bytes:
 
 def _validity(server_context: ssl.SSLContext, client_context: ssl.SSLContext) -> Validity:
     """Run a handshake and return the period in which both peers' certificates are valid. Raises SSLError."""
-    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
-    client = client_context.wrap_bio(back, there)
-    server = server_context.wrap_bio(there, back, server_side=True)
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = client_context.wrap_bio(to_client, to_server)
+    server = server_context.wrap_bio(to_server, to_client, server_side=True)
     waiting = [client, server]
     while waiting:
         end = waiting.pop(0)
@@ -271,9 +273,9 @@ def _validity(server_context: ssl.SSLContext, client_context: ssl.SSLContext) ->
             end.do_handshake()
         except ssl.SSLWantReadError:
             waiting.append(end)
-    shown = [certificate for end in (client, server) if (certificate := end.getpeercert())]
+    peer_certificates = [certificate for end in (client, server) if (certificate := end.getpeercert())]
     begins, ends = (
-        [ssl.cert_time_to_seconds(str(certificate[name])) for certificate in shown]
+        [ssl.cert_time_to_seconds(str(certificate[name])) for certificate in peer_certificates]
         for name in ("notBefore", "notAfter")
     )
     return Validity(begins_s=max(begins), ends_s=min(ends), names=_names(client.getpeercert() or {}))

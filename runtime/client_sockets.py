@@ -18,7 +18,7 @@ from pycluster.runtime.listeners import BACKLOG
 
 PARENT = Path("/tmp")
 NAME_DIGITS = 10
-GROUP_NONE = (1 << 32) - 1
+INVALID_GID = (1 << 32) - 1
 """Valid group IDs are below this value."""
 FOLDER_MODE = 0o755
 SOCKET_MODE = 0o777
@@ -68,7 +68,7 @@ def are_own_sockets(directory: Path, pids: Mapping[int, int | None]) -> bool:
     return bool(are_own) and all(are_own)
 
 
-def make_folder(folder: Path) -> None:
+def ensure_socket_folder(folder: Path) -> None:
     """Create the socket directory if it does not exist.
 
     Raises OSError if that fails, or if another user owns the path and could therefore replace the sockets.
@@ -83,7 +83,7 @@ def make_folder(folder: Path) -> None:
         folder.chmod(FOLDER_MODE)
 
 
-def listen_beside(directory: Path, port: int, *, mode: int, group: str) -> socket.socket:
+def listen_unix(directory: Path, port: int, *, mode: int, group: str) -> socket.socket:
     """Listen on the Unix socket for a port, replacing a stale socket file.
 
     Args:
@@ -95,8 +95,8 @@ def listen_beside(directory: Path, port: int, *, mode: int, group: str) -> socke
     Raises OSError.
     """
     path = socket_path(directory, port)
-    make_folder(path.parent)
-    if _is_dead(path):
+    ensure_socket_folder(path.parent)
+    if _is_stale(path):
         path.unlink()
     listener = socket.socket(socket.AF_UNIX)
     try:
@@ -104,7 +104,7 @@ def listen_beside(directory: Path, port: int, *, mode: int, group: str) -> socke
         listener.bind(os.fspath(path))
         # No race: clients cannot connect until `listen` is called.
         if group:
-            os.chown(path, -1, group_number(group))
+            os.chown(path, -1, group_id(group))
         path.chmod(mode or SOCKET_MODE)
         listener.listen(BACKLOG)
     except OSError:
@@ -114,10 +114,10 @@ def listen_beside(directory: Path, port: int, *, mode: int, group: str) -> socke
 
 
 def change_access(path: Path, *, mode: int, group: str) -> None:
-    """Change the mode and group of a listening socket (see :func:`listen_beside`). Raises OSError."""
-    make_folder(path.parent)
+    """Change the mode and group of a listening socket (see :func:`listen_unix`). Raises OSError."""
+    ensure_socket_folder(path.parent)
     try:
-        os.chown(path, -1, group_number(group) if group else os.getegid())
+        os.chown(path, -1, group_id(group) if group else os.getegid())
     finally:
         # Apply the mode even if changing the group failed, so that other users are still denied access.
         path.chmod(mode or SOCKET_MODE)
@@ -125,14 +125,14 @@ def change_access(path: Path, *, mode: int, group: str) -> None:
 
 def check_group(name: str) -> None:
     """Raise OSError if this process cannot assign its sockets to the group `name`."""
-    number = group_number(name)
-    if number >= GROUP_NONE:
+    number = group_id(name)
+    if number >= INVALID_GID:
         raise OSError(errno.EINVAL, f"group {name} does not exist")
     if os.geteuid() and number not in (os.getegid(), *os.getgroups()):
         raise OSError(errno.EPERM, f"the current user is not a member of group {name}")
 
 
-def group_number(name: str) -> int:
+def group_id(name: str) -> int:
     """Resolve a group name or number to its ID. Raises OSError if the name is unknown."""
     if name.isdecimal():
         return int(name)
@@ -145,7 +145,7 @@ def group_number(name: str) -> int:
         raise OSError(errno.EINVAL, f"group {name} does not exist") from None
 
 
-def remove_dead(directory: Path, ports: Iterable[int] | None = None) -> None:
+def remove_stale_sockets(directory: Path, ports: Iterable[int] | None = None) -> None:
     """Remove stale sockets left by killed processes: those of `ports`, or all of them and their directory.
 
     Sockets that have a listener are kept. Errors are ignored, because leftover files are harmless.
@@ -154,13 +154,13 @@ def remove_dead(directory: Path, ports: Iterable[int] | None = None) -> None:
     paths = folder.glob("*.sock") if ports is None else (socket_path(directory, port) for port in ports)
     with suppress(OSError):
         for path in tuple(paths):
-            if _is_dead(path):
+            if _is_stale(path):
                 path.unlink(missing_ok=True)
         if ports is None:
             folder.rmdir()
 
 
-def _is_dead(path: Path) -> bool:
+def _is_stale(path: Path) -> bool:
     with socket.socket(socket.AF_UNIX) as probe:
         probe.setblocking(False)
         return probe.connect_ex(os.fspath(path)) == errno.ECONNREFUSED

@@ -45,7 +45,7 @@ def new_rng() -> "random.Random":
     return random.Random(os.urandom(16))
 
 
-def random_share() -> float:
+def random_fraction() -> float:
     """Return a random float in [0, 1), cheap enough for per-request decisions. Reseeded after a fork."""
     import random
 

@@ -7,15 +7,15 @@ from pathlib import Path
 from typing import NoReturn, Protocol
 
 
-class LetGo(Protocol):
-    """A callback that makes the parent exit, with status 0 if ``is_well``, and redirects output to the
+class DetachCallback(Protocol):
+    """A callback that makes the parent exit, with status 0 if ``ok``, and redirects output to the
     log.
     """
 
-    def __call__(self, is_well: bool = True) -> None: ...
+    def __call__(self, ok: bool = True) -> None: ...
 
 
-def daemonize(directory: Path, output: Path) -> LetGo:
+def daemonize(directory: Path, output: Path) -> DetachCallback:
     """Fork into the background. Returns only in the child, with a callback to call once startup is complete.
 
     The parent waits for that call, then exits with status 0, or 1 if the child reports a problem. If the
@@ -25,18 +25,18 @@ def daemonize(directory: Path, output: Path) -> LetGo:
         directory: The child's working directory.
         output: The file that receives the child's stdout and stderr after the callback.
     """
-    told, tell = os.pipe()
+    read_fd, write_fd = os.pipe()
     sys.stdout.flush()
     child = os.fork()
     if child != 0:
-        os.close(tell)
-        _wait_for_daemon(child, told)
-    os.close(told)
+        os.close(write_fd)
+        _wait_for_daemon(child, read_fd)
+    os.close(read_fd)
     # Start a new session so that Ctrl-C and closing the terminal do not affect the server.
     os.setsid()
     os.chdir(directory)
 
-    def let_go(is_well: bool = True) -> None:
+    def detach(ok: bool = True) -> None:
         sys.stdout.flush()
         null = os.open(os.devnull, os.O_RDWR)
         log = os.open(output, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
@@ -44,21 +44,21 @@ def daemonize(directory: Path, output: Path) -> LetGo:
             os.dup2(source, descriptor)
         os.close(null)
         os.close(log)
-        os.write(tell, b"serving" if is_well else b"failing")
-        os.close(tell)
+        os.write(write_fd, b"serving" if ok else b"failing")
+        os.close(write_fd)
 
-    return let_go
+    return detach
 
 
-def _wait_for_daemon(child: int, told: int) -> NoReturn:
+def _wait_for_daemon(child: int, read_fd: int) -> NoReturn:
     def interrupt(_signum: int, _frame: object) -> NoReturn:
         raise KeyboardInterrupt
 
     # Use os._exit to skip exit handlers: the child now owns the lock record and all other cleanup.
     try:
         signal.signal(signal.SIGTERM, interrupt)
-        if said := os.read(told, 16):
-            os._exit(0 if said == b"serving" else 1)
+        if report := os.read(read_fd, 16):
+            os._exit(0 if report == b"serving" else 1)
         _pid, status = os.waitpid(child, 0)
         code = os.waitstatus_to_exitcode(status)
         if code <= 0:

@@ -6,23 +6,23 @@ import os
 import stat
 from pathlib import Path
 
-OTHERS = 0o077
+GROUP_OTHER_BITS = 0o077
 """The permission bits for group and others."""
 
 
-def keep_from_others() -> None:
+def set_private_umask() -> None:
     """Set the umask so that files created by this process and its children are accessible only to the
     owner.
     """
-    os.umask(OTHERS)
+    os.umask(GROUP_OTHER_BITS)
 
 
-def take_from_others(path: Path) -> None:
+def make_private(path: Path) -> None:
     """Remove group and other permissions from a file or directory, if it exists. Raises OSError."""
     with contextlib.suppress(FileNotFoundError):
         mode = stat.S_IMODE(path.stat().st_mode)
-        if mode & OTHERS:
-            path.chmod(mode & ~OTHERS)
+        if mode & GROUP_OTHER_BITS:
+            path.chmod(mode & ~GROUP_OTHER_BITS)
 
 
 def replace_file(path: Path, data: bytes, *, mode: int | None = None) -> None:

@@ -162,15 +162,15 @@ def decode_body(body: bytes) -> dict[str, Any]:
     return message
 
 
-def _refuse_tag(*_args: object) -> NoReturn:
+def _reject_tag(*_args: object) -> NoReturn:
     raise ValueError("CBOR tags are not supported")
 
 
-class _EveryTagRefused(Mapping[int, Any]):
+class _RejectAllTags(Mapping[int, Any]):
     """Maps every tag to a decoder that rejects it, so that cbor2's own (dates, regexes, ...) never run."""
 
     def __getitem__(self, tag: int) -> Any:
-        return _refuse_tag
+        return _reject_tag
 
     def __iter__(self) -> Iterator[int]:
         return iter(())
@@ -179,4 +179,4 @@ class _EveryTagRefused(Mapping[int, Any]):
         return 0
 
 
-_NO_TAGS = _EveryTagRefused()
+_NO_TAGS = _RejectAllTags()

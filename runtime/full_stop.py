@@ -9,17 +9,17 @@ from pycluster.runtime.processes import ProcessIdentity
 
 log = logging.getLogger(__name__)
 
-SIGN_NAME = "stopping"
+MARKER_NAME = "stopping"
 
 
-def show_full_stop(directory: Path) -> None:
+def create_shutdown_marker(directory: Path) -> None:
     """Create the marker in the cluster directory. It is valid for as long as this process is alive.
 
     Failure is only logged: without the marker, nodes write more data than necessary.
     """
     identity = ProcessIdentity.of(os.getpid())
     assert identity is not None, "a running process has a start time"
-    path = directory / SIGN_NAME
+    path = directory / MARKER_NAME
     try:
         path.unlink(missing_ok=True)
         # A dangling symlink needs no data blocks, so it can be created on a full disk.
@@ -28,16 +28,16 @@ def show_full_stop(directory: Path) -> None:
         log.warning("cannot create the cluster shutdown marker: %s", exc)
 
 
-def end_full_stop(directory: Path) -> None:
+def remove_shutdown_marker(directory: Path) -> None:
     """Remove the marker."""
     with suppress(OSError):
-        (directory / SIGN_NAME).unlink(missing_ok=True)
+        (directory / MARKER_NAME).unlink(missing_ok=True)
 
 
-def is_full_stop(directory: Path) -> bool:
+def is_cluster_shutdown(directory: Path) -> bool:
     """Return whether the marker exists and the process that created it is alive."""
     try:
-        pid, start_ticks = map(int, str((directory / SIGN_NAME).readlink()).split("-"))
+        pid, start_ticks = map(int, str((directory / MARKER_NAME).readlink()).split("-"))
     except (OSError, ValueError):
         return False
     return ProcessIdentity(pid, start_ticks).is_alive()

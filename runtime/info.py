@@ -2,20 +2,20 @@
 
 import re
 
-from pycluster.runtime.text import lines_of
+from pycluster.runtime.text import split_lines
 
-UNREADABLE = (ArithmeticError, LookupError, TypeError, ValueError)
+PARSE_ERRORS = (ArithmeticError, LookupError, TypeError, ValueError)
 """The exceptions that parsing a malformed field or reply can raise."""
 
 _REPLICA_END = r",port=\d{1,5},state=[\w-]+,offset=-?\d{1,20},lag=-?\d{1,20},type=[\w-]+"
 _ENDS_REPLICA = re.compile(rf"{_REPLICA_END}\Z", re.ASCII)
 _REPLICA = re.compile(rf"(slave\d+):ip=[!-+\--~]*{_REPLICA_END}", re.ASCII)
-_BEHIND = re.compile(r"(slave\d+)_behind:seconds=\d{1,20},bytes=\d{1,20}", re.ASCII)
+_REPLICA_LAG = re.compile(r"(slave\d+)_behind:seconds=\d{1,20},bytes=\d{1,20}", re.ASCII)
 
 
 def info_fields(info: str) -> dict[str, str]:
     """Parse INFO into a dict, dropping any fields that a replica injected through its announced address."""
-    return dict(line.partition(":")[::2] for line in _without_injected(lines_of(info)))
+    return dict(line.partition(":")[::2] for line in _without_injected(split_lines(info)))
 
 
 def _without_injected(lines: list[str]) -> list[str]:
@@ -29,13 +29,13 @@ def _without_injected(lines: list[str]) -> list[str]:
     if not ends:
         return lines
     end = ends[-1] + 1
-    if end < len(lines) and _BEHIND.fullmatch(lines[end]):
+    if end < len(lines) and _REPLICA_LAG.fullmatch(lines[end]):
         end += 1
-    kept, replica = [], ""
+    valid, replica = [], ""
     for line in lines[start:end]:
         if found := _REPLICA.fullmatch(line):
-            kept.append(line)
+            valid.append(line)
             replica = found[1]
-        elif (found := _BEHIND.fullmatch(line)) and found[1] == replica:
-            kept.append(line)
-    return [*lines[:start], *kept, *lines[end:]]
+        elif (found := _REPLICA_LAG.fullmatch(line)) and found[1] == replica:
+            valid.append(line)
+    return [*lines[:start], *valid, *lines[end:]]

@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterator
 
 def matcher(pattern: bytes, *others: bytes) -> Callable[[bytes], object]:
     """Return a predicate that is true for keys that match any of the patterns."""
-    return re.compile(b"|".join(map(_translated, (pattern, *others))), re.DOTALL).fullmatch
+    return re.compile(b"|".join(map(_translate, (pattern, *others))), re.DOTALL).fullmatch
 
 
-def _translated(pattern: bytes) -> bytes:
+def _translate(pattern: bytes) -> bytes:
     """Translate a pattern to a regular expression that matches in O(len(key) * len(pattern)) time."""
     first, *others = _segments(pattern)
     if not others:
@@ -23,41 +23,41 @@ def _translated(pattern: bytes) -> bytes:
 def _segments(pattern: bytes) -> Iterator[bytes]:
     """Split a pattern at its stars, and yield a regular expression for each segment."""
     parts: list[bytes] = []
-    at = 0
-    while at < len(pattern):
-        sign = pattern[at : at + 1]
-        at += 1
-        if sign == b"*":
+    index = 0
+    while index < len(pattern):
+        char = pattern[index : index + 1]
+        index += 1
+        if char == b"*":
             yield b"".join(parts)
             parts = []
-        elif sign == b"?":
+        elif char == b"?":
             parts.append(b".")
-        elif sign == b"[":
-            part, at = _translated_class(pattern, at)
+        elif char == b"[":
+            part, index = _translate_class(pattern, index)
             parts.append(part)
         else:
-            if sign == b"\\" and at < len(pattern):
-                sign, at = pattern[at : at + 1], at + 1
-            parts.append(re.escape(sign))
+            if char == b"\\" and index < len(pattern):
+                char, index = pattern[index : index + 1], index + 1
+            parts.append(re.escape(char))
     yield b"".join(parts)
 
 
-def _translated_class(pattern: bytes, at: int) -> tuple[bytes, int]:
+def _translate_class(pattern: bytes, index: int) -> tuple[bytes, int]:
     """Translate a character class. Return its regex and the next index. An unclosed class runs to the end."""
-    is_negated = pattern[at : at + 1] == b"^"
-    at += is_negated
+    is_negated = pattern[index : index + 1] == b"^"
+    index += is_negated
     ranges: list[bytes] = []
-    while at < len(pattern) and pattern[at : at + 1] != b"]":
-        if pattern[at : at + 1] == b"\\" and at + 1 < len(pattern):
-            at += 1
-            ends = [pattern[at]]
-        elif pattern[at + 1 : at + 2] == b"-" and at + 2 < len(pattern):
-            ends = sorted((pattern[at], pattern[at + 2]))
-            at += 2
+    while index < len(pattern) and pattern[index : index + 1] != b"]":
+        if pattern[index : index + 1] == b"\\" and index + 1 < len(pattern):
+            index += 1
+            bounds = [pattern[index]]
+        elif pattern[index + 1 : index + 2] == b"-" and index + 2 < len(pattern):
+            bounds = sorted((pattern[index], pattern[index + 2]))
+            index += 2
         else:
-            ends = [pattern[at]]
-        ranges.append(b"\\x%02x-\\x%02x" % (ends[0], ends[-1]))
-        at += 1
+            bounds = [pattern[index]]
+        ranges.append(b"\\x%02x-\\x%02x" % (bounds[0], bounds[-1]))
+        index += 1
     if not ranges:
-        return (b"." if is_negated else b"(?!)"), at + 1
-    return b"[" + b"^" * is_negated + b"".join(ranges) + b"]", at + 1
+        return (b"." if is_negated else b"(?!)"), index + 1
+    return b"[" + b"^" * is_negated + b"".join(ranges) + b"]", index + 1

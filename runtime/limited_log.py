@@ -12,14 +12,14 @@ class LimitedLog:
         self._log = log
         self._interval_ms = interval_ms
         self._next_ms = 0
-        self._left_out = 0
+        self._suppressed = 0
 
     def warning(self, text: str, *arguments: object) -> None:
         """Log a warning like ``Logger.warning``, unless the rate limit suppresses it."""
         now_ms = clock.monotonic_ms()
         if now_ms < self._next_ms:
-            self._left_out += 1
+            self._suppressed += 1
             return
-        more = f" ({self._left_out} similar warnings suppressed)" if self._left_out else ""
-        self._next_ms, self._left_out = now_ms + self._interval_ms, 0
-        self._log.warning(text + "%s", *arguments, more)
+        suffix = f" ({self._suppressed} similar warnings suppressed)" if self._suppressed else ""
+        self._next_ms, self._suppressed = now_ms + self._interval_ms, 0
+        self._log.warning(text + "%s", *arguments, suffix)

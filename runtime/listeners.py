@@ -2,11 +2,11 @@
 
 import socket
 
-from pycluster.runtime.bind import MISSING, resolve_bind
+from pycluster.runtime.bind import ADDRESS_UNAVAILABLE_ERRNOS, resolve_bind
 
 BACKLOG = 65_535
 """The kernel caps this at net.core.somaxconn."""
-SILENCE_MAX_S = 1
+DEFER_ACCEPT_S = 1
 """The TCP_DEFER_ACCEPT timeout. The kernel holds a connection until the client sends data or this time
 passes, so a node's exit does not reset connections that have not yet sent a command.
 """
@@ -18,17 +18,17 @@ def open_listeners(bind: str, port: int) -> list[socket.socket]:
     Raises OSError if any other bind fails, or if no address is available.
     """
     opened: list[socket.socket] = []
-    problem: OSError | None = None
+    error: OSError | None = None
     try:
-        for host, may_be_missing in resolve_bind(bind).items():
+        for host, is_optional in resolve_bind(bind).items():
             try:
                 opened.append(_listen_at(host, port))
             except OSError as exc:
-                if not (may_be_missing and exc.errno in MISSING):
+                if not (is_optional and exc.errno in ADDRESS_UNAVAILABLE_ERRNOS):
                     raise
-                problem = exc
-        if not opened and problem is not None:
-            raise problem
+                error = exc
+        if not opened and error is not None:
+            raise error
     except OSError:
         for each in opened:
             each.close()
@@ -43,7 +43,7 @@ def _listen_at(host: str, port: int) -> socket.socket:
         server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6:
             server.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        server.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, SILENCE_MAX_S)
+        server.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, DEFER_ACCEPT_S)
         server.setblocking(False)
         server.bind(address)
         server.listen(BACKLOG)

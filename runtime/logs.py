@@ -15,10 +15,10 @@ from typing import IO, Literal
 
 from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.log_file import LogFileHandler
-from pycluster.runtime.text import lines_of
+from pycluster.runtime.text import split_lines
 
 # The file descriptors of stdout and stderr.
-OUTPUT = (1, 2)
+STD_OUTPUT_FDS = (1, 2)
 
 LogFormat = Literal["text", "json", "redis"]
 # The user-selectable formats. "redis" is only used by the drop-in replacement for redis-server.
@@ -82,7 +82,7 @@ def set_role(*, is_replica: bool) -> None:
 
 def indent_traceback(traceback: str) -> str:
     """Escape and indent a traceback for a log, in which only entries start in the first column."""
-    return "\n".join(f"  {escape_line(line)}" for line in lines_of(traceback))
+    return "\n".join(f"  {escape_line(line)}" for line in split_lines(traceback))
 
 
 class _TextFormatter(logging.Formatter):
@@ -131,10 +131,10 @@ class _RedisFormatter(logging.Formatter):
         super().__init__()
 
     def format(self, record: logging.LogRecord) -> str:
-        moment = datetime.fromtimestamp(record.created)
-        time = f"{moment:%d %b %Y %H:%M:%S}.{moment.microsecond // 1000:03d}"
-        sign = "#" if record.levelno >= logging.WARNING else "*" if record.levelno >= logging.INFO else "-"
-        line = f"{os.getpid()}:{self.role} {time} {sign} {record.getMessage()}"
+        created = datetime.fromtimestamp(record.created)
+        time = f"{created:%d %b %Y %H:%M:%S}.{created.microsecond // 1000:03d}"
+        marker = "#" if record.levelno >= logging.WARNING else "*" if record.levelno >= logging.INFO else "-"
+        line = f"{os.getpid()}:{self.role} {time} {marker} {record.getMessage()}"
         return _safe_entry(line, self.formatException(record.exc_info) if record.exc_info else "")
 
 
@@ -151,8 +151,8 @@ def _safe_entry(line: str, traceback: str) -> str:
 
 
 def _timestamp(record: logging.LogRecord) -> str:
-    moment = datetime.fromtimestamp(record.created, UTC)
-    return f"{moment:%Y-%m-%dT%H:%M:%S}.{moment.microsecond // 1000:03d}Z"
+    created = datetime.fromtimestamp(record.created, UTC)
+    return f"{created:%Y-%m-%dT%H:%M:%S}.{created.microsecond // 1000:03d}Z"
 
 
 def _extra_fields(record: logging.LogRecord) -> dict[str, object]:

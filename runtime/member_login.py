@@ -12,9 +12,9 @@ from pycluster.runtime import clock
 
 INTERNAL_USER = "internal connection"
 """The username of the cluster's own processes. No ACL user can have this name."""
-IMPOSTOR = "it does not know the cluster's secret"
+WRONG_SECRET_MESSAGE = "it does not know the cluster's secret"
 
-NUMBER_DIGITS = 64
+NONCE_DIGITS = 64
 
 Args = tuple[str, ...]
 
@@ -36,43 +36,43 @@ def new_login(secret: str) -> "MemberLogin":
 class MemberLogin:
     """The sans-I/O state machine of one login.
 
-    Send :attr:`question`, then each command that :meth:`feed` returns, until it returns None.
+    Send :attr:`challenge_command`, then each command that :meth:`feed` returns, until it returns None.
 
     Args:
         secret: The cluster secret, in the format of :func:`secrets_of`.
-        number: A nonce of 64 hex digits.
+        nonce: A nonce of 64 hex digits.
     """
 
-    def __init__(self, secret: str, number: str) -> None:
+    def __init__(self, secret: str, nonce: str) -> None:
         self._secrets = secrets_of(secret)
-        self._number = number
+        self._nonce = nonce
         self._expected = ""
-        self.is_let_in = False
+        self.is_authenticated = False
         """Whether the node accepted the login and proved that it also knows the secret."""
 
     @property
-    def question(self) -> Args:
+    def challenge_command(self) -> Args:
         """The command to send first."""
-        return ("AUTH", INTERNAL_USER, "CHALLENGE", self._number)
+        return ("AUTH", INTERNAL_USER, "CHALLENGE", self._nonce)
 
     def feed(self, reply: str) -> Args | None:
         """Process the reply to the last command ("" for an error). Return the next command, or None when
         done.
         """
         if self._expected:
-            self.is_let_in = reply == self._expected
+            self.is_authenticated = reply == self._expected
             self._expected = ""
             del self._secrets[0]
-            return self.question if not reply and self._secrets else None
-        if len(reply) != NUMBER_DIGITS:
+            return self.challenge_command if not reply and self._secrets else None
+        if len(reply) != NONCE_DIGITS:
             return None
-        numbers = self._number + reply
-        self._expected = self._digits("login of the node", numbers)
-        return ("AUTH", INTERNAL_USER, "PROOF", self._digits("login of who calls", numbers))
+        nonces = self._nonce + reply
+        self._expected = self._proof("login of the node", nonces)
+        return ("AUTH", INTERNAL_USER, "PROOF", self._proof("login of who calls", nonces))
 
-    def _digits(self, purpose: str, numbers: str) -> str:
+    def _proof(self, purpose: str, nonces: str) -> str:
         # Imported lazily to keep startup fast: most clients and commands do not need it.
         import hmac
 
-        about = f"pycluster {purpose} {numbers}"
-        return hmac.digest(self._secrets[0].encode(), about.encode(), "sha256").hex()
+        message = f"pycluster {purpose} {nonces}"
+        return hmac.digest(self._secrets[0].encode(), message.encode(), "sha256").hex()

@@ -9,12 +9,12 @@ from typing import Any, TextIO
 from pycluster.runtime.escaping import escape_standard_streams
 
 # A pipe that polls as writable accepts this many bytes without blocking (PIPE_BUF).
-PIECE_BYTES = 4_096
+CHUNK_BYTES = 4_096
 # How long to wait for a full pipe or a stopped terminal (Ctrl-S) before dropping output.
-PATIENCE_MS = 200
+WRITE_TIMEOUT_MS = 200
 
 
-def outlive_the_terminal() -> None:
+def ignore_hangup() -> None:
     """Keep running if the terminal closes, or if the reader of the output (head, less) exits or stalls."""
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     drop_unread_output()
@@ -26,28 +26,28 @@ def drop_unread_output() -> None:
     escape_standard_streams()
 
 
-def _dropping(descriptor: int, before: TextIO) -> TextIO:
+def _dropping(descriptor: int, original: TextIO) -> TextIO:
     output = io.BufferedWriter(DroppingFile(descriptor, "w", closefd=False))
-    return io.TextIOWrapper(output, before.encoding, before.errors, line_buffering=True)
+    return io.TextIOWrapper(output, original.encoding, original.errors, line_buffering=True)
 
 
 class DroppingFile(io.FileIO):
-    """A file that drops data instead of failing or blocking for more than `PATIENCE_MS`."""
+    """A file that drops data instead of failing or blocking for more than `WRITE_TIMEOUT_MS`."""
 
-    _is_read = True
+    _was_writable = True
 
     def write(self, data: Any, /) -> int:
         """Write as much as possible and drop the rest. Always returns the length of ``data``."""
         view, written = memoryview(data).cast("B"), 0
-        while written < len(view) and self._is_ready():
+        while written < len(view) and self._wait_writable():
             try:
-                written += super().write(view[written : written + PIECE_BYTES]) or 0
+                written += super().write(view[written : written + CHUNK_BYTES]) or 0
             except OSError:
                 break
         return len(view)
 
-    def _is_ready(self) -> bool:
+    def _wait_writable(self) -> bool:
         poll = select.poll()
         poll.register(self, select.POLLOUT)
-        self._is_read = bool(poll.poll(PATIENCE_MS if self._is_read else 0))
-        return self._is_read
+        self._was_writable = bool(poll.poll(WRITE_TIMEOUT_MS if self._was_writable else 0))
+        return self._was_writable

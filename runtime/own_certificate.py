@@ -25,22 +25,22 @@ from pycluster.runtime.files import replace_file
 from pycluster.runtime.own_tls_files import AUTHORITY_CERTIFICATE, AUTHORITY_KEY, files_in
 
 if TYPE_CHECKING:
-    from pycluster.runtime.authority import Authority
+    from pycluster.runtime.authority import CertificateAuthority
 
-BEFORE_S, AFTER_S = 360 * 86_400, 460 * 86_400
+VALID_BEFORE_ISSUE_S, VALID_AFTER_ISSUE_S = 360 * 86_400, 460 * 86_400
 """The validity period before and after the time of issue. It tolerates clocks that are off by months, and
 stays below 825 days, the maximum that some systems accept.
 """
-RENEWED_S = 30 * 86_400
+RENEW_AFTER_S = 30 * 86_400
 """Renew the certificate once the clock differs from the time of issue by more than this."""
-EVERYWHERE = ("0.0.0.0", "::", "*")
+WILDCARD_ADDRESSES = ("0.0.0.0", "::", "*")
 
 _HOST_NAME = re.compile(r"(\*\.)?[A-Za-z0-9_]([A-Za-z0-9._-]{0,250}[A-Za-z0-9_])?")
 
 
 def is_certifiable(name: str) -> bool:
     """Return whether `name` is a hostname or IP address that a certificate can contain."""
-    return _address(name) is not None or _HOST_NAME.fullmatch(name) is not None
+    return _parse_ip(name) is not None or _HOST_NAME.fullmatch(name) is not None
 
 
 @attrs.define(kw_only=True)
@@ -57,7 +57,7 @@ class OwnCertificate:
     folder: Path
     secret: str = attrs.field(repr=False)
     names: tuple[str, ...]
-    _seen: tuple[object, Validity] | None = attrs.field(default=None, init=False, repr=False)
+    _cached_validity: tuple[object, Validity] | None = attrs.field(default=None, init=False, repr=False)
 
     def refresh(self, now_ms: int) -> bool:
         """Create or renew the files as of Unix time `now_ms`, and return whether any changed. Blocking.
@@ -65,40 +65,40 @@ class OwnCertificate:
         Raises:
             OSError: the files cannot be written. The existing files remain usable.
         """
-        if self._is_right(now_ms):
+        if self._is_up_to_date(now_ms):
             return False
         self.folder.mkdir(mode=0o700, exist_ok=True)
         with _locked(self.folder):
             # Another process may have renewed the files in the meantime.
-            if self._is_right(now_ms):
+            if self._is_up_to_date(now_ms):
                 return False
-            self._make(now_ms)
+            self._issue(now_ms)
         return True
 
-    def _is_right(self, now_ms: int) -> bool:
+    def _is_up_to_date(self, now_ms: int) -> bool:
         files = TlsFiles.of(files_in(self.folder))
         assert files is not None, "files_in always names a certificate file"
         stamps = files.stamps
-        if self._seen is None or self._seen[0] != stamps:
+        if self._cached_validity is None or self._cached_validity[0] != stamps:
             try:
-                self._seen = stamps, files.examine(between_hosts=True)
+                self._cached_validity = stamps, files.examine(between_hosts=True)
             except CertificateError:
-                self._seen = None
+                self._cached_validity = None
                 return False
-        validity = self._seen[1]
-        made_s = validity.begins_s + BEFORE_S
-        return abs(now_ms / 1_000 - made_s) <= RENEWED_S and self._wanted() <= validity.names
+        validity = self._cached_validity[1]
+        issued_s = validity.begins_s + VALID_BEFORE_ISSUE_S
+        return abs(now_ms / 1_000 - issued_s) <= RENEW_AFTER_S and self._required_names() <= validity.names
 
-    def _wanted(self) -> frozenset[str]:
+    def _required_names(self) -> frozenset[str]:
         """Return all hostnames and addresses that the certificate must cover."""
         names = {"localhost", "127.0.0.1", "::1", socket.gethostname(), *self.names}
-        if names.intersection(EVERYWHERE):
-            names = (names - {*EVERYWHERE}) | addresses_here()
-        return frozenset(_normal(name) for name in names if is_certifiable(name))
+        if names.intersection(WILDCARD_ADDRESSES):
+            names = (names - {*WILDCARD_ADDRESSES}) | local_addresses()
+        return frozenset(_normalize_name(name) for name in names if is_certifiable(name))
 
-    def _make(self, now_ms: int) -> None:
+    def _issue(self, now_ms: int) -> None:
         # Imported lazily: it is slow to load and only needed once a month.
-        from pycluster.runtime.authority import new_key, pem_of, read_key
+        from pycluster.runtime.authority import key_to_pem, new_key, read_key
 
         authority = self._authority()
         files = {name: Path(path) for name, path in files_in(self.folder).items()}
@@ -106,23 +106,23 @@ class OwnCertificate:
             key = read_key(files["tls-key-file"].read_bytes())
         except (FileNotFoundError, ValueError):
             key = new_key()
-            replace_file(files["tls-key-file"], pem_of(key), mode=0o600)
-        begins = datetime.fromtimestamp(now_ms // 1_000, UTC) - timedelta(seconds=BEFORE_S)
-        valid_for = timedelta(seconds=BEFORE_S + AFTER_S)
-        certificate = authority.certify(key, sorted(self._wanted()), begins, valid_for)
+            replace_file(files["tls-key-file"], key_to_pem(key), mode=0o600)
+        not_before = datetime.fromtimestamp(now_ms // 1_000, UTC) - timedelta(seconds=VALID_BEFORE_ISSUE_S)
+        valid_for = timedelta(seconds=VALID_BEFORE_ISSUE_S + VALID_AFTER_ISSUE_S)
+        certificate = authority.issue(key, sorted(self._required_names()), not_before, valid_for)
         replace_file(files["tls-cert-file"], certificate, mode=0o600)
 
-    def _authority(self) -> "Authority":
+    def _authority(self) -> "CertificateAuthority":
         """Load the cluster's CA, recreating its files if they are missing or corrupt."""
-        from pycluster.runtime.authority import Authority
+        from pycluster.runtime.authority import CertificateAuthority
 
         certificate, key = self.folder / AUTHORITY_CERTIFICATE, self.folder / AUTHORITY_KEY
         try:
-            authority = Authority.read(key.read_bytes())
+            authority = CertificateAuthority.from_pem(key.read_bytes())
         except (FileNotFoundError, ValueError):
-            authority = Authority.of(self.secret)
+            authority = CertificateAuthority.from_secret(self.secret)
             replace_file(key, authority.key_pem, mode=0o600)
-        if not (certificate.exists() and authority.has_made(certificate.read_bytes())):
+        if not (certificate.exists() and authority.is_own_certificate(certificate.read_bytes())):
             replace_file(certificate, authority.certificate_pem(), mode=0o600)
         return authority
 
@@ -135,7 +135,7 @@ def passing_certificate(secret: str) -> Iterator[Mapping[str, str]]:
         yield files_in(Path(folder))
 
 
-def addresses_here() -> frozenset[str]:
+def local_addresses() -> frozenset[str]:
     """Return this machine's IP addresses, except loopback and link-local addresses."""
     import psutil
 
@@ -159,13 +159,13 @@ def _locked(folder: Path) -> Iterator[None]:
         os.close(descriptor)
 
 
-def _address(name: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+def _parse_ip(name: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     try:
         return ipaddress.ip_address(name)
     except ValueError:
         return None
 
 
-def _normal(name: str) -> str:
+def _normalize_name(name: str) -> str:
     """Normalize a name to the form used in :attr:`Validity.names`."""
-    return str(_address(name) or name.lower())
+    return str(_parse_ip(name) or name.lower())

@@ -12,7 +12,7 @@ from typing import Any, Self
 import attrs
 
 # The polling interval when pidfds are unavailable.
-ALIVE_INTERVAL_S = 0.05
+POLL_INTERVAL_S = 0.05
 
 
 def _has_pidfds() -> bool:
@@ -73,13 +73,13 @@ class ProcessIdentity:
         state, start_ticks = _state_of(self.pid)
         return state not in (b"", b"Z", b"X", b"T", b"t") and start_ticks == self.start_ticks
 
-    def waits_for_disk(self) -> bool:
+    def is_in_disk_wait(self) -> bool:
         """Return whether the process is in uninterruptible sleep (state D), typically waiting for disk
         I/O.
         """
         return _state_of(self.pid)[0] == b"D"
 
-    def processor_times_ms(self) -> tuple[int, int]:
+    def sched_times_ms(self) -> tuple[int, int]:
         """Return the main thread's CPU time and run-queue wait time in milliseconds.
 
         Both are 0 if the kernel does not provide schedstat.
@@ -90,16 +90,16 @@ class ProcessIdentity:
             return 0, 0
         return int(ran_ns) // 1_000_000, int(waited_ns) // 1_000_000
 
-    def wants_processor(self) -> bool:
+    def is_runnable(self) -> bool:
         """Return whether the process is running or runnable (state R)."""
         return _state_of(self.pid)[0] == b"R"
 
     def cpu_ticks(self) -> int:
         """Return the user plus system CPU time in clock ticks, or 0 if the process does not exist."""
-        fields = _fields_of(self.pid)
+        fields = _stat_fields(self.pid)
         return int(fields[11]) + int(fields[12]) if fields else 0
 
-    async def wait_ended(self) -> None:
+    async def wait_for_exit(self) -> None:
         """Wait for the process to exit. It does not have to be a child."""
         # Imported lazily: the CLI imports this module and does not need trio.
         import trio
@@ -107,7 +107,7 @@ class ProcessIdentity:
         while not HAS_PIDFDS:
             if not self.is_alive():
                 return
-            await trio.sleep(ALIVE_INTERVAL_S)
+            await trio.sleep(POLL_INTERVAL_S)
         descriptor = self.open_pidfd()
         if descriptor is None:
             return
@@ -165,11 +165,11 @@ def _state_of(pid: int) -> tuple[bytes, int]:
     """Return the state letter, as in ps, and the start time. Returns ``(b"", 0)`` if the process does not
     exist.
     """
-    fields = _fields_of(pid)
+    fields = _stat_fields(pid)
     return (fields[0], int(fields[19])) if fields else (b"", 0)
 
 
-def _fields_of(pid: int) -> list[bytes]:
+def _stat_fields(pid: int) -> list[bytes]:
     """Return the fields of ``/proc/PID/stat`` after the command name, or [] if the process does not exist."""
     try:
         # Avoid pathlib, which would double the cost: the bus checks every node several times per second.

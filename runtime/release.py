@@ -5,10 +5,10 @@ from contextlib import suppress
 from pathlib import Path
 
 
-def _installed() -> str:
+def _installed_version() -> str:
     # importlib.metadata imports email and zipfile, which would add a megabyte to every node. It is therefore
     # only the fallback for installations that are not from a wheel.
-    if (found := _of_a_wheel()) is not None:
+    if (found := _wheel_version()) is not None:
         return found
     from importlib.metadata import PackageNotFoundError, version
 
@@ -18,7 +18,7 @@ def _installed() -> str:
         return "unknown"
 
 
-def _of_a_wheel() -> str | None:
+def _wheel_version() -> str | None:
     """Return the version from the first ``pycluster-VERSION.dist-info`` on ``sys.path``, or None."""
     for folder in sys.path:
         with suppress(OSError):
@@ -30,5 +30,5 @@ def _of_a_wheel() -> str | None:
     return None
 
 
-VERSION = _installed()
+VERSION = _installed_version()
 """Read at import time, so a process must import this module before it forks others."""

@@ -21,53 +21,55 @@ SECRET_SETTINGS = (
     "tls-client-key-file-pass",
 )
 """These settings can also be read from a file: ``--NAME-file FILE``."""
-VARIABLES = {f"PYCLUSTER_{name.upper().replace('-', '_')}": name for name in (*SECRET_SETTINGS, USERS)}
+SECRET_ENV_VARS = {f"PYCLUSTER_{name.upper().replace('-', '_')}": name for name in (*SECRET_SETTINGS, USERS)}
 """Maps environment variable names to the settings that they provide."""
-HIDDEN = b"***"
-CLIENT_VARIABLE = "REDISCLI_AUTH"
+REDACTED = b"***"
+CLIENT_PASSWORD_ENV_VAR = "REDISCLI_AUTH"
 """The environment variable from which redis-cli reads its password."""
 FILE_BYTES_MAX = 1 << 20
 
 _UNDECODED_BYTE = re.compile("[\udc80-\udcff]")
 _OPTION = re.compile(rb"--([a-z-]+)(?:[= ](.*))?", re.IGNORECASE | re.DOTALL)
 # USER:PASSWORD@HOST, alone or in a URL.
-_LOGIN = re.compile(rb"((?:^|=|://)[^:/@\s]*:(?!//)).*(@)", re.DOTALL)
+_URL_CREDENTIALS = re.compile(rb"((?:^|=|://)[^:/@\s]*:(?!//)).*(@)", re.DOTALL)
 # >PASSWORD in a user's ACL rules. If quoted, it may contain spaces.
-_OF_USER = re.compile(rb"""(?<!\S)(["']?[><#!])(?:(?<=["'].)(?:[^"'\\]|\\.)*|\S+)""", re.DOTALL)
+_ACL_PASSWORD = re.compile(rb"""(?<!\S)(["']?[><#!])(?:(?<=["'].)(?:[^"'\\]|\\.)*|\S+)""", re.DOTALL)
 
 
 class SecretFileError(Exception):
     """A password file is unreadable or invalid. The message gives the reason."""
 
 
-def take_from_environment() -> dict[str, str]:
+def pop_secrets_from_env() -> dict[str, str]:
     """Return the secret settings and remove them from the environment, so that children do not inherit
     them.
     """
-    return {name: os.environ.pop(variable) for variable, name in VARIABLES.items() if variable in os.environ}
-
-
-def environment_of(settings: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
-    """Return a child process's environment, containing the secret settings, and the non-secret settings."""
-    environment = {name: value for name, value in os.environ.items() if name not in VARIABLES}
-    secret = {variable: settings[name] for variable, name in VARIABLES.items() if name in settings}
-    return environment | secret, {
-        name: each for name, each in settings.items() if name not in VARIABLES.values()
+    return {
+        name: os.environ.pop(variable) for variable, name in SECRET_ENV_VARS.items() if variable in os.environ
     }
 
 
-def names_file(name: str) -> bool:
+def move_secrets_to_env(settings: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
+    """Return a child process's environment, containing the secret settings, and the non-secret settings."""
+    environment = {name: value for name, value in os.environ.items() if name not in SECRET_ENV_VARS}
+    secret = {variable: settings[name] for variable, name in SECRET_ENV_VARS.items() if name in settings}
+    return environment | secret, {
+        name: each for name, each in settings.items() if name not in SECRET_ENV_VARS.values()
+    }
+
+
+def is_secret_file_option(name: str) -> bool:
     """Return whether `name` is the ``NAME-file`` variant of a secret setting."""
     return name.endswith("-file") and name.removesuffix("-file") in SECRET_SETTINGS
 
 
-def from_file(name: str, path: str) -> tuple[str, str] | None:
+def read_secret_option(name: str, path: str) -> tuple[str, str] | None:
     """Read a ``--NAME-file`` option and return the setting's name and value, or None for any other option.
 
     Raises:
         SecretFileError: the file is unreadable or empty.
     """
-    return (name.removesuffix("-file"), read_password(path)) if names_file(name) else None
+    return (name.removesuffix("-file"), read_password(path)) if is_secret_file_option(name) else None
 
 
 def read_password(path: str | Path) -> str:
@@ -114,10 +116,10 @@ def client_password(path: str | Path | None) -> str | None:
     Raises:
         SecretFileError: the file contains no valid password.
     """
-    return os.environ.get(CLIENT_VARIABLE) or None if path is None else read_password(path)
+    return os.environ.get(CLIENT_PASSWORD_ENV_VAR) or None if path is None else read_password(path)
 
 
-def hide_from_others() -> None:
+def redact_command_line() -> None:
     """Remove passwords from the command line that ``ps`` shows for this process."""
     # A sandbox may block this. Password files and environment variables are always safe.
     with contextlib.suppress(OSError):
@@ -126,45 +128,45 @@ def hide_from_others() -> None:
 
 def _overwrite_argv() -> None:
     args = Path("/proc/self/cmdline").read_bytes().split(b"\0")[:-1]
-    shown = list(hidden(args))
-    if shown == args:
+    redacted = list(redact_args(args))
+    if redacted == args:
         return
     # Fields 48 and 49 of proc(5): the addresses of the command line in this process's memory.
     fields = Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()
     start, end = int(fields[45]), int(fields[46])
-    text = b"\0".join(shown)[: end - start - 1]
+    text = b"\0".join(redacted)[: end - start - 1]
     with open("/proc/self/mem", "r+b", buffering=0) as memory:  # noqa: PTH123
         memory.seek(start)
         memory.write(text.ljust(end - start, b"\0"))
 
 
-def hidden(args: Sequence[bytes]) -> Iterator[bytes]:
+def redact_args(args: Sequence[bytes]) -> Iterator[bytes]:
     """Yield the command-line arguments with passwords redacted."""
-    name, is_first = "", False
+    name, expects_value = "", False
     for arg in args:
-        option = None if is_first else _OPTION.fullmatch(arg)
+        option = None if expects_value else _OPTION.fullmatch(arg)
         if option is None:
-            yield _without(name, arg) if name else _without_login(arg)
+            yield _redact_value(name, arg) if name else _redact_credentials(arg)
             # Only the ``user`` setting takes multiple arguments.
-            name, is_first = (name, False) if name == USERS else ("", False)
+            name, expects_value = (name, False) if name == USERS else ("", False)
             continue
         name = option[1].decode().lower()
-        name = name if name in VARIABLES.values() else ""
-        is_first = bool(name) and option[2] is None
+        name = name if name in SECRET_ENV_VARS.values() else ""
+        expects_value = bool(name) and option[2] is None
         if name and option[2] is not None:
-            yield arg[: option.start(2)] + _without(name, option[2])
+            yield arg[: option.start(2)] + _redact_value(name, option[2])
             name = name if name == USERS else ""
         else:
-            yield _without_login(arg)
+            yield _redact_credentials(arg)
 
 
-def _without(name: str, value: bytes) -> bytes:
+def _redact_value(name: str, value: bytes) -> bytes:
     if name != USERS:
-        return HIDDEN
+        return REDACTED
     if value.startswith((b">", b"<", b"#", b"!")):
-        return value[:1] + HIDDEN
-    return _OF_USER.sub(rb"\1" + HIDDEN, value)
+        return value[:1] + REDACTED
+    return _ACL_PASSWORD.sub(rb"\1" + REDACTED, value)
 
 
-def _without_login(arg: bytes) -> bytes:
-    return _LOGIN.sub(rb"\1" + HIDDEN + rb"\2", arg)
+def _redact_credentials(arg: bytes) -> bytes:
+    return _URL_CREDENTIALS.sub(rb"\1" + REDACTED + rb"\2", arg)

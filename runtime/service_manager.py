@@ -7,7 +7,7 @@ import socket
 log = logging.getLogger(__name__)
 
 
-def say_ready() -> None:
+def notify_ready() -> None:
     """Send ``READY=1`` to the service manager. Does nothing if NOTIFY_SOCKET is not set."""
     address = os.environ.get("NOTIFY_SOCKET", "")
     if not address:

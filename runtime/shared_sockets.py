@@ -43,8 +43,8 @@ async def offer(path: Path, descriptors: Sequence[int]) -> None:
     async def send(stream: "trio.SocketStream") -> None:
         # The peer may have exited in the meantime.
         with contextlib.suppress(OSError):
-            passed = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array("i", descriptors))
-            await stream.socket.sendmsg([b"\n"], [passed])
+            ancillary = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array("i", descriptors))
+            await stream.socket.sendmsg([b"\n"], [ancillary])
         await stream.aclose()
 
     listener = trio.socket.from_stdlib_socket(listen_privately(path))

@@ -5,11 +5,11 @@ users can put into names and error messages.
 """
 
 
-def lines_of(text: str) -> list[str]:
+def split_lines(text: str) -> list[str]:
     """Split text on LF or CRLF. The final line ending is optional."""
     return text.replace("\r\n", "\n").removesuffix("\n").split("\n") if text else []
 
 
-def words_of(line: str) -> list[str]:
+def split_on_spaces(line: str) -> list[str]:
     """Split a line on spaces, dropping empty fields."""
     return [word for word in line.split(" ") if word]

@@ -3,7 +3,7 @@
 import codecs
 
 # The UTF-32 BOMs come first, because the UTF-32 LE BOM starts with the UTF-16 LE BOM.
-_MARKS = (
+_BOMS = (
     (codecs.BOM_UTF32_LE, "utf-32"),
     (codecs.BOM_UTF32_BE, "utf-32"),
     (codecs.BOM_UTF16_LE, "utf-16"),
@@ -41,8 +41,8 @@ def decode_text(data: bytes) -> str:
 
 def wide_encoding(data: bytes) -> str:
     """Return the codec name for UTF-16 or UTF-32 text, or "" for any other data."""
-    for mark, encoding in _MARKS:
-        if data.startswith(mark):
+    for bom, encoding in _BOMS:
+        if data.startswith(bom):
             return encoding
     # Without a BOM, UTF-16 is recognisable by its ASCII characters: every second byte is zero.
     sample = data[:_SAMPLE_BYTES]

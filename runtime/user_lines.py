@@ -12,10 +12,10 @@ USERS = "user"
 DEFAULT_USER = "default"
 """The user that connections have before they authenticate."""
 
-COMMON_USER = "user "
+USER_SETTING_PREFIX = "user "
 """The name prefix of the cluster-wide settings that each define one user."""
 
-_FOLLOWED = re.compile(r" resetpass \S+$")
+_PASSWORD_SUFFIX = re.compile(r" resetpass \S+$")
 """Matches the suffix that an earlier call to `with_password` appended to a user's line."""
 
 _PLAIN = re.compile(r"[!#-&(-\[\]-~]+")
@@ -57,21 +57,23 @@ def with_password(lines: str, password: str) -> str:
     digest = hashlib.sha256(password.encode("utf-8", "surrogateescape")).hexdigest()
     login = f"#{digest}" if password else "nopass"
     return "\n".join(
-        f"{_FOLLOWED.sub('', line)} resetpass {login}" if user_name(line) == DEFAULT_USER else line
+        f"{_PASSWORD_SUFFIX.sub('', line)} resetpass {login}" if user_name(line) == DEFAULT_USER else line
         for line in each_line(lines)
     )
 
 
-def users_among(names: Iterable[str]) -> frozenset[str]:
+def users_in_setting_names(names: Iterable[str]) -> frozenset[str]:
     """Return the users that are defined by these cluster-wide setting names."""
-    return frozenset(name.removeprefix(COMMON_USER) for name in names if name.startswith(COMMON_USER))
+    return frozenset(
+        name.removeprefix(USER_SETTING_PREFIX) for name in names if name.startswith(USER_SETTING_PREFIX)
+    )
 
 
 def with_rules(lines: str, rules: Mapping[str, str]) -> str:
     """Add or replace the rules of the given users. A user with empty rules is removed."""
-    given = {_quoted(name): each for name, each in rules.items()}
-    kept = [line for line in each_line(lines) if user_name(line) not in given]
-    return "\n".join([*kept, *(f"{name} {each}" for name, each in given.items() if each)])
+    new_rules = {_quoted(name): each for name, each in rules.items()}
+    unchanged = [line for line in each_line(lines) if user_name(line) not in new_rules]
+    return "\n".join([*unchanged, *(f"{name} {each}" for name, each in new_rules.items() if each)])
 
 
 def user_name(line: str) -> str:
@@ -79,7 +81,7 @@ def user_name(line: str) -> str:
     return line.split(" ", maxsplit=1)[0]
 
 
-def plain_name(name: str) -> str:
+def unquote_name(name: str) -> str:
     """Unquote a username."""
     return re.sub(r"\\(.)", r"\1", name[1:-1]) if name.startswith('"') else name
 

@@ -11,8 +11,8 @@ from pycluster.node._engine import command_names, read_setting
 from pycluster.node.setting_facts import facts_by_name
 from pycluster.node.setting_units import to_engine_units
 from pycluster.runtime.bind import PORT_MAX
-from pycluster.runtime.redis_conf import ADDING_UP, SEVERAL_VALUES, Directive, decode, parse
-from pycluster.runtime.secret_settings import SecretFileError, from_file
+from pycluster.runtime.redis_conf import CUMULATIVE_SETTINGS, MULTI_VALUE_SETTINGS, Directive, decode, parse
+from pycluster.runtime.secret_settings import SecretFileError, read_secret_option
 from pycluster.runtime.user_lines import USERS, add_user, each_line, user_line, user_name
 from pycluster.server.redis_values import nearest
 
@@ -111,9 +111,9 @@ class Configuration:
                 line.name,
                 value,
             )
-        elif len(line.values) != 1 and line.name not in SEVERAL_VALUES:
+        elif len(line.values) != 1 and line.name not in MULTI_VALUE_SETTINGS:
             raise line.error("wrong number of arguments")
-        before = self.settings.get(name) if name in ADDING_UP else ""
+        before = self.settings.get(name) if name in CUMULATIVE_SETTINGS else ""
         try:
             # Normalize to the engine's form, so that other code need not handle variants such as
             # `loglevel WARNING`.
@@ -128,7 +128,7 @@ class Configuration:
 
     def _from_file(self, line: Directive) -> tuple[str, str] | None:
         try:
-            return from_file(line.name, str(self.directory / line.values[0]))
+            return read_secret_option(line.name, str(self.directory / line.values[0]))
         except SecretFileError as exc:
             raise line.error(str(exc)) from exc
 

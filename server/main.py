@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import NoReturn
 
 from pycluster.node._engine import REDIS_VERSION
-from pycluster.runtime.secret_settings import hide_from_others
+from pycluster.runtime.secret_settings import redact_command_line
 
 # Third-party test suites parse the version number and the first word.
 VERSION = f"Redis server v={REDIS_VERSION} sha=00000000:0 malloc=libc bits=64 build=pycluster"
@@ -26,7 +26,7 @@ Run a standalone node as a drop-in for redis-server. Pass any redis.conf directi
 
 def main(args: Sequence[str] | None = None) -> NoReturn:
     """Run the server with the given arguments, by default those in ``sys.argv``."""
-    hide_from_others()
+    redact_command_line()
     args = sys.argv[1:] if args is None else args
     if args and args[0] in ("-v", "--version"):
         print(VERSION)

@@ -14,9 +14,9 @@ from pycluster.node.process.listening import ListenError
 from pycluster.node.standalone import StandaloneSpec, run_standalone
 from pycluster.runtime import logs, service_manager
 from pycluster.runtime.escaping import escape_text
-from pycluster.runtime.output import outlive_the_terminal
+from pycluster.runtime.output import ignore_hangup
 from pycluster.runtime.redis_conf import ConfigFileError, decode, format_line
-from pycluster.runtime.secret_settings import take_from_environment
+from pycluster.runtime.secret_settings import pop_secrets_from_env
 from pycluster.server.arguments import Arguments, read_arguments
 from pycluster.server.configuration import Configuration, UnreadableFileError
 from pycluster.server.rewriting import ConfigFile
@@ -38,7 +38,7 @@ PID_FILE_OF_DAEMONS = "/var/run/redis.pid"
 def start(args: Sequence[str]) -> NoReturn:
     """Run the server with these command-line arguments, then exit the process."""
     # The parent process might never read the server's output.
-    outlive_the_terminal()
+    ignore_hangup()
     if isinstance(sys.stdout, io.TextIOWrapper):
         # File names may contain undecodable bytes.
         sys.stdout.reconfigure(errors="backslashreplace")
@@ -88,7 +88,7 @@ def _run(arguments: Arguments) -> int:
     def on_ready() -> None:
         for kind in kinds:
             log.info("Ready to accept connections %s", kind)
-        service_manager.say_ready()
+        service_manager.notify_ready()
 
     spec = StandaloneSpec(
         settings=settings,
@@ -127,7 +127,7 @@ def read_configuration(arguments: Arguments) -> Configuration:
         parts.append(decode(sys.stdin.buffer.read()))
     parts.append(arguments.options)
     configuration = Configuration(Path.cwd())
-    secret = [format_line(name, value) for name, value in take_from_environment().items()]
+    secret = [format_line(name, value) for name, value in pop_secrets_from_env().items()]
     configuration.read("\n".join(secret), file="the environment")
     # Lines are numbered as if all parts were one file.
     configuration.read("\n".join(parts))

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import click
 
 from pycluster.runtime.escaping import escape_standard_streams
-from pycluster.runtime.secret_settings import SecretFileError, hide_from_others
+from pycluster.runtime.secret_settings import SecretFileError, redact_command_line
 from pycluster.supervisor.advice import program
 from pycluster.supervisor.completion import COMPLETE_VARIABLE
 from pycluster.supervisor.errors import InputError, SupervisorError
@@ -189,7 +189,7 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
 
     Exit status: 0 on success, 1 on failure, 2 for invalid input, 130 if interrupted.
     """
-    hide_from_others()
+    redact_command_line()
     if signal.getsignal(signal.SIGINT) is signal.SIG_DFL:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     _open_missing_streams()

@@ -8,7 +8,7 @@ import attrs
 
 from pycluster.client import Address
 from pycluster.cluster.slots import SlotRange, from_bitset, to_bitset
-from pycluster.runtime.text import lines_of
+from pycluster.runtime.text import split_lines
 from pycluster.transfer.errors import SourceError
 
 CLOSE_THEM = "wait for the resharding tool to finish or, if it has crashed, run `redis-cli --cluster fix`"
@@ -55,7 +55,7 @@ class Holding:
     def parse(cls, reply: bytes | str, asked: Address) -> Self:
         """Parse the CLUSTER NODES reply from the node at ``asked``. Raises SourceError."""
         text = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else reply
-        nodes = [fields for line in lines_of(text) if len(fields := line.split(" ")) >= 8]
+        nodes = [fields for line in split_lines(text) if len(fields := line.split(" ")) >= 8]
         me = next((fields for fields in nodes if "myself" in fields[2].split(",")), None)
         if me is None:
             raise SourceError(f"{asked} does not list itself in CLUSTER NODES")

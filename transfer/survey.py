@@ -6,7 +6,7 @@ import attrs
 import trio
 
 from pycluster.client import Address, AsyncCluster, ClusterError
-from pycluster.runtime.text import lines_of
+from pycluster.runtime.text import split_lines
 from pycluster.transfer.errors import SourceError, TargetError
 from pycluster.transfer.freshness import verify_primaries
 from pycluster.transfer.holding import CLOSE_THEM, Holding, slots_text
@@ -124,7 +124,7 @@ async def info(cluster: AsyncCluster[bytes], node: Address, section: str = "defa
     """Return the fields of one section of a node's INFO. Raises ClusterError."""
     reply: bytes | str = await cluster.execute("INFO", section, node=node)
     text = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else reply
-    lines = (line.partition(":") for line in lines_of(text))
+    lines = (line.partition(":") for line in split_lines(text))
     return {name: value for name, colon, value in lines if colon}
 
 

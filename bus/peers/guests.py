@@ -6,7 +6,7 @@ import trio
 
 from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.password_exchange import PasswordExchange
-from pycluster.runtime.supervisor_request import RefusedError, ask
+from pycluster.runtime.supervisor_request import RefusedError, request_supervisor
 
 ATTEMPT_INTERVAL_S = 0.1
 """Minimum interval between password attempts, across all peers. This rate-limits guessing."""
@@ -32,7 +32,7 @@ class PasswordAuthenticator:
         async with self._lock:
             await trio.sleep(ATTEMPT_INTERVAL_S)
             try:
-                reply = await ask(self._directory, {"t": "GuestPassword", "address": address})
+                reply = await request_supervisor(self._directory, {"t": "GuestPassword", "address": address})
             except RefusedError as exc:
                 raise PeerError(str(exc)) from exc
             return await trio.to_thread.run_sync(PasswordExchange, str(reply["password"]))

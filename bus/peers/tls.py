@@ -14,7 +14,7 @@ from collections.abc import Mapping
 import trio
 
 from pycluster.bus.peers.handshake import PeerError
-from pycluster.runtime.certificates import CertificateError, TlsFiles, words_of
+from pycluster.runtime.certificates import CertificateError, TlsFiles, ssl_error_reason
 from pycluster.runtime.frames import RECEIVE_BYTES
 
 TLS_FIRST_BYTE = b"\x16"
@@ -169,7 +169,7 @@ class TlsStream(trio.abc.Stream):
 
 def _describe_tls_error(error: ssl.SSLError) -> str:
     """Return an operator-friendly description of a TLS error."""
-    reason = words_of(error)
+    reason = ssl_error_reason(error)
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"the peer's certificate was rejected: {error.verify_message}"
     if reason == "wrong version number":

@@ -13,7 +13,7 @@ from typing import Any
 
 from pycluster.cluster.messages.questions import RestartStatus
 from pycluster.runtime.processes import ProcessIdentity
-from pycluster.runtime.text import lines_of
+from pycluster.runtime.text import split_lines
 
 RECORD_NAME = "restart.json"
 OUTPUT_NAME = "restart.log"
@@ -55,7 +55,9 @@ def read_restart_progress(directory: Path) -> RestartStatus | None:
     problem = fields["problem"]
     if not fields["is_over"] and not is_alive:
         output = (directory / OUTPUT_NAME).read_bytes()[-OUTPUT_BYTES_MAX:].decode(errors="replace")
-        last = next((line for line in reversed(lines_of(output)) if line.strip()), "the process was killed")
+        last = next(
+            (line for line in reversed(split_lines(output)) if line.strip()), "the process was killed"
+        )
         problem = f"the restart process exited early: {last}"
     return RestartStatus(
         lines=tuple(fields["lines"]), is_done=fields["is_over"] or not is_alive, problem=problem

@@ -18,7 +18,7 @@ from pycluster.cluster.messages.settings import (
     ValidateSettings,
 )
 from pycluster.runtime.frames import FrameStream
-from pycluster.runtime.supervisor_request import RefusedError, ask
+from pycluster.runtime.supervisor_request import RefusedError, request_supervisor
 
 OLDER_SUPERVISOR = "its supervisor runs an older version; run `pycluster restart --rolling` to upgrade it"
 
@@ -51,9 +51,9 @@ async def query_supervisor_settings(directory: Path, query: SettingsRequest) -> 
     else:
         request = {"t": "AwaitSettings", "since": query.base_version}
     try:
-        reply = await ask(directory, request)
+        reply = await request_supervisor(directory, request)
     except RefusedError as exc:
         is_older = "unknown request" in str(exc)
-        is_failure = isinstance(query, ValidateSettings) and not exc.is_input
+        is_failure = isinstance(query, ValidateSettings) and not exc.is_input_error
         return SettingsReply(problem=OLDER_SUPERVISOR if is_older else str(exc), is_failure=is_failure)
     return SettingsReply(problem=str(reply.get("problem", "")), is_failure=bool(reply.get("is_refused")))

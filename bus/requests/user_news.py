@@ -6,7 +6,7 @@ from pycluster.cluster.charter.common_settings import ClusterSetting, ClusterSet
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.cluster.messages.settings import UsersUpdate
 from pycluster.cluster.view import NodeId
-from pycluster.runtime.user_lines import COMMON_USER
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 
 COMMIT_WINDOW_MS = int(2 * COMMIT_TIMEOUT_S * 1_000)
 """Maximum time from validating a change to its commit, which involves the other hosts and then the voters."""
@@ -61,4 +61,4 @@ def _has_peer_on_fenced_host(cluster_map: ClusterMap, node_id: NodeId) -> bool:
 
 
 def _users_in(common: ClusterSettings) -> tuple[ClusterSetting, ...]:
-    return tuple(each for each in common.entries if each.name.startswith(COMMON_USER))
+    return tuple(each for each in common.entries if each.name.startswith(USER_SETTING_PREFIX))

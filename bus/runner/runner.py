@@ -213,7 +213,7 @@ class HostRunner:
 
     async def _wait_for_exit(self, incarnation: Incarnation, watched: WatchedProcess) -> None:
         try:
-            await watched.process.wait_ended()
+            await watched.process.wait_for_exit()
             heartbeat = watched.read_heartbeat()
             self._exits[incarnation.node_id] = ProcessExit(incarnation, heartbeat, watched.is_hung)
             if heartbeat is not None and heartbeat.command:

@@ -70,7 +70,7 @@ class WatchedProcess:
         ):
             return True
         cpu_ticks_before, self._cpu_ticks = self._cpu_ticks, self.process.cpu_ticks()
-        is_busy = self._cpu_ticks != cpu_ticks_before or self.process.waits_for_disk()
+        is_busy = self._cpu_ticks != cpu_ticks_before or self.process.is_in_disk_wait()
         return bool(self._last_heartbeat.command) and is_busy
 
     def read_heartbeat(self) -> HeartbeatSample | None:

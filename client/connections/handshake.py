@@ -69,13 +69,13 @@ def handshake_steps(options: ClientOptions, address: Address, own_address: str =
 def _authenticate_internal(secret: str) -> Generator[list[tuple[str | int, ...]], list[Any], None]:
     """Authenticate as an internal cluster tool, with full permissions. The secret itself is never sent."""
     login = new_login(secret)
-    args: tuple[str, ...] | None = login.question
+    args: tuple[str, ...] | None = login.challenge_command
     while args is not None:
         (reply,) = yield [args]
         # The parser returns bytes or str, depending on `decode_responses`.
         reply = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else reply
         args = login.feed(reply if isinstance(reply, str) else "")
-    if not login.is_let_in:
+    if not login.is_authenticated:
         raise AuthenticationError("WRONGPASS the node rejected the cluster secret")
 
 

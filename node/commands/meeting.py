@@ -6,7 +6,7 @@ from pathlib import Path
 from pycluster.node.answers import OK, CommandError, CommandReply
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.runtime.bind import PORT_MAX
-from pycluster.runtime.supervisor_request import RefusedError, ask
+from pycluster.runtime.supervisor_request import RefusedError, request_supervisor
 
 BUS_PORT_OFFSET = 10_000
 """The default offset from a node's client port to its bus port."""
@@ -45,7 +45,7 @@ class MeetCommand:
 async def request_from_supervisor(directory: Path, request: Mapping[str, object]) -> str:
     """Send a request to the cluster's supervisor. Return an error message, or an empty string on success."""
     try:
-        await ask(directory, request)
+        await request_supervisor(directory, request)
     except RefusedError as exc:
         return str(exc)
     return ""

@@ -14,7 +14,7 @@ from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, Health, NodeReco
 from pycluster.node.answers import CommandError, CommandReply, PlainValue, SimpleString
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.handling import CommandCall, HandlerTable
-from pycluster.runtime.text import words_of
+from pycluster.runtime.text import split_on_spaces
 
 NAMES_SETTING = "sentinel-master-names"
 _IDLE_LINK_FIELDS = {
@@ -179,7 +179,7 @@ class SentinelCommands:
 
 def master_names(settings: Settings) -> list[str]:
     """Return the master names under which applications look up the primary."""
-    return words_of(settings.config_get(NAMES_SETTING)[NAMES_SETTING])
+    return split_on_spaces(settings.config_get(NAMES_SETTING)[NAMES_SETTING])
 
 
 def known_address(node: NodeRecord) -> str:

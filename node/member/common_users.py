@@ -14,7 +14,7 @@ from pycluster.cluster.messages.settings import UsersUpdate
 from pycluster.node._engine import EngineError
 from pycluster.node.acl_file import AclEngine, acl_file_path
 from pycluster.runtime.redis_conf import split_args
-from pycluster.runtime.user_lines import COMMON_USER, DEFAULT_USER
+from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX
 
 log = logging.getLogger(__name__)
 
@@ -50,7 +50,7 @@ class ClusterUsers:
         """
         newer = [each for each in update.users if each.version > self._versions.get(each.name, -1)]
         self._versions |= {each.name: each.version for each in newer}
-        rules = {each.name.removeprefix(COMMON_USER): each.value for each in newer}
+        rules = {each.name.removeprefix(USER_SETTING_PREFIX): each.value for each in newer}
         if rules and update.has_fenced_replica:
             # A replication link can survive a brief partition, and would then deliver data before the bus
             # delivers the users.

@@ -14,7 +14,7 @@ from pycluster.cluster.care.handover import SwitchoverOutcome
 from pycluster.cluster.messages.runs import CleanShutdown
 from pycluster.node.file_names import RESTART_NAME
 from pycluster.node.member.bus_link import BUS_DISCONNECTED
-from pycluster.runtime.full_stop import is_full_stop
+from pycluster.runtime.full_stop import is_cluster_shutdown
 
 log = logging.getLogger(__name__)
 
@@ -85,7 +85,7 @@ class ShutdownCoordinator:
     @property
     def is_cluster_stopping(self) -> bool:
         """Whether the entire cluster is stopping, in which case only `save` determines what is persisted."""
-        return is_full_stop(self._directory)
+        return is_cluster_shutdown(self._directory)
 
     @property
     def has_primary(self) -> bool:

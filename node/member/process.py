@@ -67,7 +67,7 @@ def run_member(spec: NodeSpec) -> None:
         log_format=spec.log_format,
         level=level,
         file=spec.log_file,
-        output=logs.OUTPUT,
+        output=logs.STD_OUTPUT_FDS,
     )
     prepare_process()
     try:

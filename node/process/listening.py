@@ -6,8 +6,8 @@ import resource
 from pathlib import Path
 
 from pycluster.node._engine import Engine
-from pycluster.runtime.bind import MISSING, resolve_bind
-from pycluster.runtime.client_sockets import SOCKET_MODE, group_number, make_folder, socket_path
+from pycluster.runtime.bind import ADDRESS_UNAVAILABLE_ERRNOS, resolve_bind
+from pycluster.runtime.client_sockets import SOCKET_MODE, ensure_socket_folder, group_id, socket_path
 from pycluster.runtime.listeners import open_listeners
 
 log = logging.getLogger(__name__)
@@ -51,7 +51,7 @@ def listen(engine: Engine, bind: str, port: int, *, tls: bool = False) -> int:
         try:
             port = engine.listen_tls(host, port) if tls else engine.listen(host, port)
         except OSError as exc:
-            if not (may_be_missing and exc.errno in MISSING):
+            if not (may_be_missing and exc.errno in ADDRESS_UNAVAILABLE_ERRNOS):
                 raise ListenError(host, port, exc) from exc
             missing[host] = exc
             log.info("not listening on %s: %s", host, exc.strerror)
@@ -101,7 +101,7 @@ def listen_local_socket(engine: Engine, directory: Path, port: int) -> None:
     """
     path = socket_path(directory, port)
     try:
-        make_folder(path.parent)
+        ensure_socket_folder(path.parent)
         _listen_at(engine, str(path), mode_default=SOCKET_MODE)
     except OSError as exc:
         text = "local clients will use TCP: cannot listen on %s: %s"
@@ -114,7 +114,7 @@ def _listen_at(engine: Engine, path: str, mode_default: int | None = None) -> No
     """Listen on a Unix socket with the configured mode and group. Raises `OSError`."""
     settings = engine.config_get("unixsocket*")
     mode, group = int(settings["unixsocketperm"], 8), settings["unixsocketgroup"]
-    engine.listen_unix(path, mode=mode or mode_default, group=group_number(group) if group else None)
+    engine.listen_unix(path, mode=mode or mode_default, group=group_id(group) if group else None)
 
 
 def _with_port(host: str, port: int) -> str:

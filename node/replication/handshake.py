@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import attrs
 
-from pycluster.runtime.member_login import IMPOSTOR, INTERNAL_USER, MemberLogin
+from pycluster.runtime.member_login import INTERNAL_USER, WRONG_SECRET_MESSAGE, MemberLogin
 
 LINE_BYTES_MAX = 4_096
 """Maximum length of a reply line from the primary. Valid replies are at most about 70 bytes."""
@@ -105,7 +105,7 @@ class Handshake:
         self._buffer = bytearray()
         self._steps = _steps(replica_info, version)
         if login is not None:
-            self._steps[0].append(login.question)
+            self._steps[0].append(login.challenge_command)
         self._pending_commands: list[str] = []
         self._run_id = ""
         self._data_version: int | None = None
@@ -173,9 +173,9 @@ class Handshake:
         args = self._login.feed(line[1:] if line[0] == "+" else "")
         if args is not None:
             self._steps.insert(0, [args])
-        elif not self._login.is_let_in:
+        elif not self._login.is_authenticated:
             raise AccessRefusedError(
-                IMPOSTOR if line[0] == "+" else f"the server rejected {LOGIN}: {line[1:]}"
+                WRONG_SECRET_MESSAGE if line[0] == "+" else f"the server rejected {LOGIN}: {line[1:]}"
             )
 
     def _handle_run_id(self, line: str) -> None:

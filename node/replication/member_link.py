@@ -2,7 +2,7 @@
 
 from pycluster.node.replication.handshake import LOGIN, HandshakeError, pack
 from pycluster.node.replication.link_stream import LinkStream
-from pycluster.runtime.member_login import IMPOSTOR, Args, new_login
+from pycluster.runtime.member_login import WRONG_SECRET_MESSAGE, Args, new_login
 
 RECEIVE_BYTES = 4_096
 LINE_BYTES_MAX = 4_096
@@ -18,14 +18,14 @@ async def send_as_member(stream: LinkStream, secret: str, command: Args) -> tupl
         trio.BrokenResourceError: the connection was lost.
     """
     login, received = new_login(secret), b""
-    args: Args | None = login.question
+    args: Args | None = login.challenge_command
     while args is not None:
         await stream.send_all(pack(args))
         line, received = await _read_line(stream, received)
         args = login.feed(line[1:] if line.startswith("+") else "")
-    if not login.is_let_in:
+    if not login.is_authenticated:
         refusal = f"the server rejected {LOGIN}: {line!r:.80}"
-        raise HandshakeError(refusal if line.startswith("-") else IMPOSTOR)
+        raise HandshakeError(refusal if line.startswith("-") else WRONG_SECRET_MESSAGE)
     await stream.send_all(pack(command))
     return await _read_line(stream, received)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import trio
 
 from pycluster.runtime import clock
-from pycluster.runtime.text import lines_of
+from pycluster.runtime.text import split_lines
 from pycluster.supervisor.backups.folders import ForeignFolderError, LockedFolder, is_own_folder
 from pycluster.supervisor.backups.schedule import PARTIAL_SUFFIX, Schedule, name_of, times_of
 from pycluster.supervisor.errors import InputError
@@ -98,7 +98,7 @@ class BackupKeeper:
         )
         if not done.returncode:
             return ""
-        lines = lines_of(done.stderr.decode("utf-8", "replace").strip())
+        lines = split_lines(done.stderr.decode("utf-8", "replace").strip())
         return (
             lines[-1].removeprefix("pycluster: ")
             if lines

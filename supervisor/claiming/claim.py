@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Literal
 import attrs
 
 from pycluster.runtime.user_lines import (
-    COMMON_USER,
     DEFAULT_USER,
+    USER_SETTING_PREFIX,
     USERS,
 )
 from pycluster.supervisor.advice import advice_to_save, program
@@ -323,7 +323,7 @@ def _without_overruled_password(before: ClusterConfig, up_options: UpOptions) ->
     A start script passes the same options every time, so a note is printed only if the password differs.
     """
     password = up_options.settings.get("requirepass")
-    if password is None or COMMON_USER + DEFAULT_USER not in before.common:
+    if password is None or USER_SETTING_PREFIX + DEFAULT_USER not in before.common:
         return up_options
     if not lets_in(before.settings, password):
         text = (

@@ -9,7 +9,7 @@ from pycluster.runtime.user_lines import (
     USERS,
     each_line,
     user_name,
-    users_among,
+    users_in_setting_names,
 )
 from pycluster.supervisor.advice import command_words, memcached_address, plain_url, program
 from pycluster.supervisor.directory import adoption
@@ -106,7 +106,7 @@ def describe_overruled(
     ] + [
         f"user {name} is unchanged, because it is defined cluster-wide; change it with `{program()} "
         f"acl set {name}`"
-        for name in sorted(named & users_among(kept))
+        for name in sorted(named & users_in_setting_names(kept))
     ]
 
 

@@ -10,12 +10,12 @@ import click
 
 from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.user_lines import (
-    COMMON_USER,
     DEFAULT_USER,
+    USER_SETTING_PREFIX,
     USERS,
     each_line,
     join_args,
-    plain_name,
+    unquote_name,
     user_name,
 )
 from pycluster.supervisor.commands.options import directory_option
@@ -76,7 +76,9 @@ def _set(path: Path, name: str, rules: Sequence[str]) -> None:
 
     def change_of(common: "ClusterSettings") -> "ChangeSettings":
         line = changed_user(config.with_cluster_wide(common).settings, name, rules)
-        return ChangeSettings(since=common.version, given={COMMON_USER + name: line.partition(" ")[2]})
+        return ChangeSettings(
+            since=common.version, given={USER_SETTING_PREFIX + name: line.partition(" ")[2]}
+        )
 
     late = change_all(directory, change_of)
     click.echo(f"updated user {name} on all nodes")
@@ -102,7 +104,7 @@ def _delete(path: Path, names: Sequence[str]) -> None:
         if missing := [name for name in names if join_args([name]) not in known]:
             raise InputError(f"unknown user {few(missing)}")
         # An empty rule list deletes the user, even on a host where `up` defined it.
-        return ChangeSettings(since=common.version, given={COMMON_USER + name: "" for name in names})
+        return ChangeSettings(since=common.version, given={USER_SETTING_PREFIX + name: "" for name in names})
 
     late = change_all(directory, change_of)
     click.echo(f"deleted {few(names)} from all nodes")
@@ -119,7 +121,7 @@ def _list(path: Path, names: Sequence[str], *, as_json: bool) -> None:
     shown = [each for each in found if not wanted or each.name in wanted]
     if as_json:
         fields = attrs.filters.exclude("name")
-        users = {plain_name(each.name): attrs.asdict(each, filter=fields) for each in shown}
+        users = {unquote_name(each.name): attrs.asdict(each, filter=fields) for each in shown}
         click.echo(json.dumps(users, indent=2, ensure_ascii=False))
     else:
         for each in shown:

@@ -9,7 +9,7 @@ import click
 
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime.bind import PORT_MAX
-from pycluster.runtime.output import outlive_the_terminal
+from pycluster.runtime.output import ignore_hangup
 from pycluster.supervisor.advice import command_words, program
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.confirmation import Impact, confirm_impact, yes_option
@@ -79,7 +79,7 @@ def add_node(
       pycluster add-node && pycluster rebalance
       pycluster add-node --replica-of 7000
     """
-    outlive_the_terminal()
+    ignore_hangup()
     directory, config = open_cluster(path)
     with control.supervisor_needed(path, "nodes cannot be added"):
         control.request(directory.control_socket, {"t": "Ping"})

@@ -7,8 +7,8 @@ import click
 
 from pycluster.runtime import clock, logs
 from pycluster.runtime.bind import PORT_MAX
-from pycluster.runtime.files import keep_from_others
-from pycluster.runtime.service_manager import say_ready
+from pycluster.runtime.files import set_private_umask
+from pycluster.runtime.service_manager import notify_ready
 from pycluster.supervisor.advice import command_words
 from pycluster.supervisor.claiming.claim import Claim, claim
 from pycluster.supervisor.commands.up import serve
@@ -51,7 +51,7 @@ def run_cluster_node(
         hosts=HostOptions(bus_port=bus_port, takes_guests=True),
         has_slots=False,
     )
-    keep_from_others()
+    set_private_umask()
     started_ms = clock.monotonic_ms()
     claimed = _claim(directory, up_options)
     assert claimed is not None, "claim() with may_be_up=False either succeeds or raises"
@@ -66,7 +66,7 @@ def run_cluster_node(
         stays=True,
     )
     try:
-        serve(claimed, audience, lifeline=None, on_serving=lambda _is_well: say_ready())
+        serve(claimed, audience, lifeline=None, on_serving=lambda _is_well: notify_ready())
     finally:
         claimed.lock.release()
 

@@ -9,8 +9,8 @@ import attrs
 import click
 
 from pycluster.runtime.escaping import escape_line
-from pycluster.runtime.redis_conf import SEVERAL_VALUES
-from pycluster.runtime.user_lines import COMMON_USER
+from pycluster.runtime.redis_conf import MULTI_VALUE_SETTINGS
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_setting
 from pycluster.supervisor.confirmation import confirm_impact, yes_option
@@ -71,7 +71,9 @@ def _with_one_value(args: tuple[str, ...]) -> tuple[str, ...]:
     from pycluster.node.setting_facts import facts_by_name
 
     name, *values = args
-    is_one = name.lower() in SEVERAL_VALUES and not any(each.lower() in facts_by_name() for each in values)
+    is_one = name.lower() in MULTI_VALUE_SETTINGS and not any(
+        each.lower() in facts_by_name() for each in values
+    )
     return (name, " ".join(values)) if is_one and values else args
 
 
@@ -105,7 +107,7 @@ def _change(path: Path, given: dict[str, str], taken_back: Sequence[str], *, ass
     before: dict[str, str] = {}
 
     def change_of(common: "ClusterSettings") -> "ChangeSettings":
-        entries = (each for each in common.entries if not each.name.startswith(COMMON_USER))
+        entries = (each for each in common.entries if not each.name.startswith(USER_SETTING_PREFIX))
         before.update({each.name: each.value for each in entries})
         if missing := [name for name in names if name not in before]:
             has = f"; the cluster-wide settings are {few([*before])}" if before else ""

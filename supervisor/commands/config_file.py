@@ -10,7 +10,12 @@ from pathlib import Path
 import click
 
 from pycluster.runtime.redis_conf import ConfigFileError, Directive, parse
-from pycluster.runtime.secret_settings import SECRET_SETTINGS, SecretFileError, from_file, names_file
+from pycluster.runtime.secret_settings import (
+    SECRET_SETTINGS,
+    SecretFileError,
+    is_secret_file_option,
+    read_secret_option,
+)
 from pycluster.runtime.text_files import TextEncodingError, decode_text
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.commands.option_words import GivenOption, joined_values
@@ -59,7 +64,7 @@ def _error(file: Path, number: int, reason: str, line: Directive | None = None) 
     if line is not None:
         shown = (
             ""
-            if line.name in SECRETS or names_file(line.name)
+            if line.name in SECRETS or is_secret_file_option(line.name)
             else "".join(f" {value}" for value in line.values)
         )
         what = f"{line.name}{shown}: "
@@ -129,8 +134,8 @@ def _option_of(line: Directive, own: Mapping[str, click.Option], ctx: click.Cont
         elif name in facts_by_name():
             _check_setting(name, values, ())
         return [GivenOption(name, [value])]
-    if names_file(name):
-        from_file(name, values[0])
+    if is_secret_file_option(name):
+        read_secret_option(name, values[0])
         return [GivenOption(name, values)]
     _check_setting(name, values, [each for each, option in own.items() if not option.hidden])
     return [GivenOption(name, values)]

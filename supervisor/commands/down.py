@@ -8,9 +8,9 @@ import attrs
 import click
 
 from pycluster.runtime import clock
-from pycluster.runtime.client_sockets import remove_dead
-from pycluster.runtime.full_stop import end_full_stop, show_full_stop
-from pycluster.runtime.output import outlive_the_terminal
+from pycluster.runtime.client_sockets import remove_stale_sockets
+from pycluster.runtime.full_stop import create_shutdown_marker, remove_shutdown_marker
+from pycluster.runtime.output import ignore_hangup
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory import adoption
@@ -49,7 +49,7 @@ def down(*, path: Path) -> None:
       pycluster down
       pycluster down --dir /var/lib/pycluster
     """
-    outlive_the_terminal()
+    ignore_hangup()
     stop_deleted(ClusterDirectory(path))
     directory, config = open_cluster(path)
     notes = notes_on_stop(directory, config)
@@ -220,7 +220,7 @@ def _stop_orphans(directory: ClusterDirectory, config: ClusterConfig, progress: 
         nodes = {id_: node.identity for id_, node in adoption.living_nodes(directory, config).items()}
         helpers = adoption.living_helpers(directory)
         if not has_other_hosts(directory):
-            show_full_stop(directory.path)
+            create_shutdown_marker(directory.path)
         stop_all([*([bus] if bus else []), *helpers])
         problems = stop_nodes(config, nodes, watcher=progress.show)
         plans = [plan for plan in config.nodes if plan.node_id in nodes]
@@ -231,6 +231,6 @@ def _stop_orphans(directory: ClusterDirectory, config: ClusterConfig, progress: 
             )
         return problems if bus or helpers or nodes else None
     finally:
-        end_full_stop(directory.path)
-        remove_dead(directory.path)
+        remove_shutdown_marker(directory.path)
+        remove_stale_sockets(directory.path)
         lock.release()

@@ -6,7 +6,7 @@ import click
 
 from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.slots import SlotRange, compress
-from pycluster.runtime.output import outlive_the_terminal
+from pycluster.runtime.output import ignore_hangup
 from pycluster.supervisor.advice import command_words
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_node
@@ -39,7 +39,7 @@ def move_slots(*, slots: tuple[str, ...], node: str, path: Path, as_json: bool) 
       pycluster move-slots 0-100 --to 7002
       pycluster move-slots 7,9 --to 7001
     """
-    outlive_the_terminal()
+    ignore_hangup()
     wanted = parse_slots(slots)
     change, _config = open_change(path)
     target = shard_of(node, change.shards)

@@ -10,8 +10,8 @@ import click
 from pycluster.runtime import logs
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.escaping import escape_standard_streams
-from pycluster.runtime.output import outlive_the_terminal
-from pycluster.runtime.secret_settings import take_from_environment
+from pycluster.runtime.output import ignore_hangup
+from pycluster.runtime.secret_settings import pop_secrets_from_env
 from pycluster.supervisor.advice import BIND_DEFAULT
 from pycluster.supervisor.commands.option_words import parse_options
 from pycluster.supervisor.commands.options import read_bind
@@ -89,7 +89,7 @@ def node(
       pycluster node
       pycluster node --port 6380 --maxmemory 100mb --save ""
     """
-    settings = with_whole_sizes(take_from_environment() | parse_options(options))
+    settings = with_whole_sizes(pop_secrets_from_env() | parse_options(options))
     primary = _take_primary(settings)
     level = settings.get("loglevel", "notice").lower()
     # Resolve relative paths now, because the node changes its working directory.
@@ -100,7 +100,7 @@ def node(
         _check_process_options(settings, level)
         check_settings({name: value for name, value in settings.items() if name != "cluster-enabled"})
         return
-    outlive_the_terminal()
+    ignore_hangup()
     if settings.get("cluster-enabled", "no").lower() == "yes":
         if memcached_port:
             raise InputError(

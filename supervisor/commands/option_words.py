@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 
 import attrs
 
-from pycluster.runtime.redis_conf import ADDING_UP, split_value
+from pycluster.runtime.redis_conf import CUMULATIVE_SETTINGS, split_value
 from pycluster.runtime.secret_settings import SECRET_SETTINGS
 from pycluster.runtime.user_lines import USERS, add_user, user_line
 from pycluster.supervisor.errors import InputError
@@ -67,7 +67,7 @@ def parse_options(args: Sequence[str]) -> dict[str, str]:
     """Parse command-line settings into a dict by name (see `read_words`).
 
     Multiple values (`--save 900 1`) are joined with spaces. If an option is repeated, the last value wins,
-    except that the settings in `ADDING_UP` accumulate.
+    except that the settings in `CUMULATIVE_SETTINGS` accumulate.
 
     Raises:
         InputError: an argument belongs to no option, or an option has no value.
@@ -86,7 +86,7 @@ def parse_options(args: Sequence[str]) -> dict[str, str]:
             settings[USERS] = add_user(settings.get(USERS, ""), user_line(option.values))
             continue
         value = joined_values(option.name, option.values)
-        if option.name in ADDING_UP and value and settings.get(option.name):
+        if option.name in CUMULATIVE_SETTINGS and value and settings.get(option.name):
             value = f"{settings[option.name]} {value}"
         settings[option.name] = value
     return settings

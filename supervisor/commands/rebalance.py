@@ -7,7 +7,7 @@ import click
 
 from pycluster.cluster.care.spreading_primaries import ShardPlacement, balance_primaries
 from pycluster.cluster.charter.rebalancing import UNIFORM_COSTS, NoRecipientError, Transfer, rebalance
-from pycluster.runtime.output import outlive_the_terminal
+from pycluster.runtime.output import ignore_hangup
 from pycluster.supervisor.advice import command_words
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.errors import InputError
@@ -50,7 +50,7 @@ def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path:
       pycluster rebalance --by keys --dry-run
       pycluster rebalance --weight 7000=2
     """
-    outlive_the_terminal()
+    ignore_hangup()
     change, config = open_change(path)
     transfers = _plan(change, by, weights)
     moved = 0

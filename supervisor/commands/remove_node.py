@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 
 from pycluster.cluster.charter.rebalancing import plan_drain
-from pycluster.runtime.output import outlive_the_terminal
+from pycluster.runtime.output import ignore_hangup
 from pycluster.supervisor.advice import command_words
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_node
@@ -38,7 +38,7 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
     Examples:
       pycluster remove-node 7006
     """
-    outlive_the_terminal()
+    ignore_hangup()
     directory, config = open_cluster(path)
     plan = config.node(node)
     again, moved_count = command_words(f"remove-node {node}{' --force' if force else ''}", path), 0

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import click
 
-from pycluster.runtime.output import outlive_the_terminal
+from pycluster.runtime.output import ignore_hangup
 from pycluster.supervisor.advice import notes_on_writes
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_node
@@ -52,7 +52,7 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
       pycluster restart 7001
       pycluster restart --rolling --all-hosts
     """
-    outlive_the_terminal()
+    ignore_hangup()
     if all_hosts and not rolling:
         raise InputError("--all-hosts requires --rolling")
     if rolling == (node is not None):

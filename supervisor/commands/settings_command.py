@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pycluster.runtime.secret_settings import from_file, names_file
+from pycluster.runtime.secret_settings import is_secret_file_option, read_secret_option
 from pycluster.runtime.user_lines import USERS, user_line
 from pycluster.supervisor.commands.option_words import (
     STRAY,
@@ -57,12 +57,12 @@ class SettingsCommand(GroupedOptionsCommand):
                 break
             if name == STRAY:
                 raise unexpected_argument(values[0], names)
-            if values and (found := from_file(name, values[0])):
+            if values and (found := read_secret_option(name, values[0])):
                 if len(values) > 1:
                     raise unexpected_argument(values[1], names)
                 settings += [f"--{found[0]}", found[1]]
                 continue
-            if name not in own and not names_file(name):
+            if name not in own and not is_secret_file_option(name):
                 check_names([name], others=names)
             if not values and name not in flags:
                 raise InputError(f"option --{name} needs a value")

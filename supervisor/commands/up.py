@@ -10,14 +10,14 @@ import click
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime import clock, logs
 from pycluster.runtime.bind import PORT_MAX
-from pycluster.runtime.client_sockets import remove_dead
+from pycluster.runtime.client_sockets import remove_stale_sockets
 from pycluster.runtime.daemon import daemonize
-from pycluster.runtime.files import keep_from_others
-from pycluster.runtime.output import outlive_the_terminal
+from pycluster.runtime.files import set_private_umask
+from pycluster.runtime.output import ignore_hangup
 from pycluster.runtime.pid_file import pid_file
 from pycluster.runtime.processes import ProcessIdentity
-from pycluster.runtime.secret_settings import take_from_environment
-from pycluster.runtime.service_manager import say_ready
+from pycluster.runtime.secret_settings import pop_secrets_from_env
+from pycluster.runtime.service_manager import notify_ready
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.advice import command_words, notes_on_writes
 from pycluster.supervisor.backups.options import BackupOptions, backup_options
@@ -238,7 +238,7 @@ def up(
       pycluster up --bind 10.0.0.2 --join 10.0.0.1:17000 --secret-file secret
     """
     started_ms = clock.monotonic_ms()
-    settings = take_from_environment() | parse_options(options)
+    settings = pop_secrets_from_env() | parse_options(options)
     process = ProcessOptions.take_from(settings)
     detach = detach or process.detach
     named = {
@@ -286,8 +286,8 @@ def up(
     if is_check:
         _check(ClusterDirectory(path), up_options, BackupOptions(backup_dir, backup_every, backup_keep))
         return
-    outlive_the_terminal()
-    keep_from_others()
+    ignore_hangup()
+    set_private_umask()
     for note in process.notes:
         click.echo(note, err=True)
     check_open_files()
@@ -378,7 +378,7 @@ def _prints_to(log_file: Path) -> bool:
 
 
 def _say_ready(_is_well: bool) -> None:
-    say_ready()
+    notify_ready()
 
 
 def serve(
@@ -435,7 +435,7 @@ def serve(
         display.close()
         fork_server.close()
         sockets.close()
-        remove_dead(directory.path)
+        remove_stale_sockets(directory.path)
     if run.successor is not None:
         run.successor.take_over(lifeline=lifeline, pid_file=own_pid_file)
     if problems:

@@ -10,8 +10,8 @@ import click
 
 from pycluster.runtime import logs
 from pycluster.runtime.bind import PORT_MAX, main_host
-from pycluster.runtime.files import keep_from_others
-from pycluster.runtime.output import outlive_the_terminal
+from pycluster.runtime.files import set_private_umask
+from pycluster.runtime.output import ignore_hangup
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.advice import BIND_DEFAULT
 from pycluster.supervisor.commands.options import (
@@ -77,8 +77,8 @@ def witness(
     from pycluster.bus.spec import BusSpec, spec_fields_from_settings, tls_settings_of
     from pycluster.supervisor.directory.formats import release_record
 
-    outlive_the_terminal()
-    keep_from_others()
+    ignore_hangup()
+    set_private_umask()
     directory = ClusterDirectory(path)
     directory.check_socket_paths()
     before = directory.load()

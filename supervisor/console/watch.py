@@ -13,7 +13,7 @@ import trio
 from pycluster.cluster.messages.local import BusStatus
 from pycluster.cluster.view import Role
 from pycluster.runtime import clock
-from pycluster.runtime.info import UNREADABLE
+from pycluster.runtime.info import PARSE_ERRORS
 from pycluster.runtime.limited_log import LimitedLog
 from pycluster.supervisor.console.keyspaces import keyspaces
 from pycluster.supervisor.console.lists import ListsQuestion, big_keys, hot_keys, slow_calls
@@ -70,7 +70,7 @@ class Watch:
                 await self._look()
             except SupervisorError as exc:
                 self._complaints.warning("cannot poll the cluster: %s", exc)
-            except UNREADABLE as exc:
+            except PARSE_ERRORS as exc:
                 # This process also serves `/ready`, so a malformed node reply must not crash it.
                 self._complaints.warning("cannot parse the nodes' replies: %r", exc)
             if not self._has_seen.is_set():

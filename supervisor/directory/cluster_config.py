@@ -12,7 +12,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.bind import main_host, parse_bind
 from pycluster.runtime.logs import LogFormat
 from pycluster.runtime.own_tls_files import FOLDER_NAME, files_in
-from pycluster.runtime.user_lines import COMMON_USER, USERS, with_rules
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, with_rules
 from pycluster.supervisor.directory.config_format import FORMAT
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
@@ -143,8 +143,8 @@ class ClusterConfig:
             settings[STOP_WRITES] = "yes"
         rules: dict[str, str] = {}
         for name, each in self.common.items():
-            if name.startswith(COMMON_USER):
-                rules[name.removeprefix(COMMON_USER)] = each.value
+            if name.startswith(USER_SETTING_PREFIX):
+                rules[name.removeprefix(USER_SETTING_PREFIX)] = each.value
             else:
                 settings[name] = each.value
         if rules:

@@ -15,7 +15,7 @@ import attrs
 
 from pycluster.node.file_names import RECORD_NAME
 from pycluster.runtime import clock
-from pycluster.runtime.files import take_from_others
+from pycluster.runtime.files import make_private
 from pycluster.runtime.member_login import secrets_of
 from pycluster.runtime.own_tls_files import FOLDER_NAME
 from pycluster.runtime.shared_sockets import HELD_SOCKETS
@@ -213,7 +213,7 @@ class ClusterDirectory:
             if is_new:
                 (self.path / ".gitignore").write_text("*\n")
             for name in _OURS_ALONE:
-                take_from_others(self.path / name)
+                make_private(self.path / name)
         except OSError as exc:
             raise file_error(f"cannot create {self.path}", exc) from exc
 

@@ -8,7 +8,7 @@ import trio
 
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
 from pycluster.runtime import clock
-from pycluster.runtime.info import UNREADABLE
+from pycluster.runtime.info import PARSE_ERRORS
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
@@ -135,7 +135,7 @@ class NodeLinks:
             value = question.read(replies)
         except ProbeError as exc:
             problem = str(exc)
-        except UNREADABLE as exc:
+        except PARSE_ERRORS as exc:
             problem = f"malformed reply: {exc!r:.200}"
         answers[node.plan.node_id] = NodeAnswer(
             plan=node.plan,

@@ -9,7 +9,7 @@ from pycluster.cluster.messages.local import BusStatus
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.cluster.view import Health, NodeRecord
 from pycluster.runtime.escaping import escape_line
-from pycluster.runtime.info import UNREADABLE
+from pycluster.runtime.info import PARSE_ERRORS
 from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
 from pycluster.supervisor.figures.node_figures import NodeStats
 from pycluster.supervisor.figures.rates import Rates
@@ -194,7 +194,7 @@ def _row(
         state = SYNCING
     try:
         problems = [look(stats.info) for look in (disk_problem, memory_problem, link_problem)]
-    except UNREADABLE as exc:
+    except PARSE_ERRORS as exc:
         problems = [f"reports a malformed INFO field: {exc!r:.200}"]
     problem = " and ".join(filter(None, problems))
     return attrs.evolve(

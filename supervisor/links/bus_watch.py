@@ -70,15 +70,15 @@ class Starvation:
     def __init__(self, identity: ProcessIdentity, *, now_ms: int) -> None:
         self._identity = identity
         self._looked_ms = now_ms
-        self._times_ms = identity.processor_times_ms()
+        self._times_ms = identity.sched_times_ms()
 
     def look(self, *, now_ms: int) -> int:
         """Return the milliseconds of starvation since the last call."""
         passed_ms, self._looked_ms = now_ms - self._looked_ms, now_ms
-        before, self._times_ms = self._times_ms, self._identity.processor_times_ms()
+        before, self._times_ms = self._times_ms, self._identity.sched_times_ms()
         # The kernel adds run-queue wait time only once the process is scheduled.
-        has_none = self._times_ms == before != (0, 0) and self._identity.wants_processor()
-        if has_none or self._identity.waits_for_disk():
+        has_none = self._times_ms == before != (0, 0) and self._identity.is_runnable()
+        if has_none or self._identity.is_in_disk_wait():
             return passed_ms
         return self._times_ms[1] - before[1]
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import hiredis
 
-from pycluster.runtime.member_login import IMPOSTOR, Args, MemberLogin, new_login
+from pycluster.runtime.member_login import WRONG_SECRET_MESSAGE, Args, MemberLogin, new_login
 
 if TYPE_CHECKING:
     import trio
@@ -42,7 +42,7 @@ def _steps(login: MemberLogin) -> Generator[bytes, bytes, None]:
     """The sans-I/O handshake: yields bytes to send (possibly empty) and is sent the received bytes."""
     reader = hiredis.Reader(encoding="utf-8", errors="replace")
     reply: object = None
-    args: Args | None = login.question
+    args: Args | None = login.challenge_command
     while args is not None:
         # hiredis annotates its argument as a 1-tuple.
         data = yield hiredis.pack_command(args)  # type: ignore[arg-type]
@@ -57,8 +57,8 @@ def _steps(login: MemberLogin) -> Generator[bytes, bytes, None]:
         except hiredis.ProtocolError as exc:
             raise ConnectionError(f"the server's reply is not valid RESP: {exc}") from exc
         args = login.feed(reply if isinstance(reply, str) else "")
-    if not login.is_let_in:
+    if not login.is_authenticated:
         # A node with a different secret replies WRONGPASS. Other errors, such as too many clients, are passed
         # on.
         is_busy = isinstance(reply, hiredis.ReplyError) and not str(reply).startswith("WRONGPASS")
-        raise PermissionError(str(reply) if is_busy else IMPOSTOR)
+        raise PermissionError(str(reply) if is_busy else WRONG_SECRET_MESSAGE)

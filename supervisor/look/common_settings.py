@@ -9,11 +9,11 @@ import attrs
 from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.user_lines import (
-    COMMON_USER,
+    USER_SETTING_PREFIX,
     join_args,
     user_line,
     user_name,
-    users_among,
+    users_in_setting_names,
 )
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.member_names import name_of_member
@@ -54,7 +54,7 @@ def look_at_settings(
     common = {
         each.name: _shown(each.name, each.value)
         for each in cluster_map.settings.entries
-        if not each.name.startswith(COMMON_USER)
+        if not each.name.startswith(USER_SETTING_PREFIX)
     }
     found = sorted({name for answer in answers.values() for name in answer})
     seen = [_seen(name, answers, common) for name in found if name not in OF_ONE_NODE or name in patterns]
@@ -72,7 +72,7 @@ def look_at_users(config: ClusterConfig, cluster_map: ClusterMap) -> tuple[list[
     common = {
         join_args([name]): f"{join_args([name])} {each.value}" if each.value else ""
         for each in cluster_map.settings.entries
-        for name in users_among([each.name])
+        for name in users_in_setting_names([each.name])
     }
     found = sorted({name for answer in answers.values() for name in answer})
     return [_seen(name, answers, common) for name in found], [

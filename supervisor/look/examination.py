@@ -19,8 +19,8 @@ from pycluster.files.view_file import VIEW_NAME, load_view
 from pycluster.runtime import clock
 from pycluster.runtime.client_sockets import socket_folder, socket_path
 from pycluster.runtime.redis_conf import ConfigFileError
-from pycluster.runtime.text import lines_of
-from pycluster.runtime.user_lines import COMMON_USER
+from pycluster.runtime.text import split_lines
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.advice import program
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -177,7 +177,9 @@ def _in_settings(directory: ClusterDirectory, config: ClusterConfig, words: Word
     settings.
     """
     cluster_map = load_cluster_map(directory)
-    names = [each.name for each in cluster_map.settings.entries if not each.name.startswith(COMMON_USER)]
+    names = [
+        each.name for each in cluster_map.settings.entries if not each.name.startswith(USER_SETTING_PREFIX)
+    ]
     if not names:
         return []
     seen, _silent = look_at_settings(config, cluster_map, names)
@@ -210,7 +212,7 @@ def _users_at_start(directory: ClusterDirectory, config: ClusterConfig, name: st
         return frozenset()
     users = engine.users_text().decode("utf-8", "replace")
     engine.close()
-    return frozenset(lines_of(users))
+    return frozenset(split_lines(users))
 
 
 def read_files(directory: ClusterDirectory, config: ClusterConfig) -> Files:

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from functools import lru_cache, partial
 
 from pycluster.runtime import clock
-from pycluster.runtime.info import UNREADABLE
+from pycluster.runtime.info import PARSE_ERRORS
 from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
 from pycluster.supervisor.metrics.exporter_names import COUNTERS, GAUGES
 from pycluster.supervisor.metrics.page import Page, escape, is_number, labels_of
@@ -64,7 +64,7 @@ def add_node(page: Page, stats: NodeStats, instance: str) -> list[str]:
     for add in groups:
         try:
             add(node)
-        except UNREADABLE as exc:
+        except PARSE_ERRORS as exc:
             problems.append(repr(exc))
     return problems
 

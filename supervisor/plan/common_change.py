@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 
 import hiredis
 
-from pycluster.runtime.user_lines import COMMON_USER, USERS, users_among
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, users_in_setting_names
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.adoption import bus_facts
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -55,13 +55,13 @@ def check_change(
 
     Raises `SupervisorError` if this host would be unable to store them.
     """
-    settings = {name: value for name, value in given.items() if not name.startswith(COMMON_USER)}
+    settings = {name: value for name, value in given.items() if not name.startswith(USER_SETTING_PREFIX)}
     check_names(settings.keys())
     for name in settings:
         if problem := cluster_wide_restriction(name):
             raise InputError(f"{name}: {problem}")
     check_settings(settings)
-    if users_among([*given, *taken_back]):
+    if users_in_setting_names([*given, *taken_back]):
         check_no_acl_file(config.settings)
     after = config.with_cluster_wide_change(given, taken_back)
     check_together(after.settings)
@@ -77,7 +77,7 @@ def check_change(
         raise InputError("; ".join(notes))
     if "maxmemory" in (*given, *taken_back):
         _check_limit(after, given.get("maxmemory"))
-    names = [each for each in (*given, *taken_back) if not each.startswith(COMMON_USER)]
+    names = [each for each in (*given, *taken_back) if not each.startswith(USER_SETTING_PREFIX)]
     check_nodes(directory, after, names)
     # Skip the check for user changes: a full disk must not prevent revoking access.
     if names:

@@ -13,7 +13,7 @@ from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.charter.common_settings import ClusterSettings
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.runtime.redis_conf import split_args
-from pycluster.runtime.user_lines import COMMON_USER, DEFAULT_USER, USERS, each_line
+from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, USERS, each_line
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import name_of_member
@@ -82,12 +82,12 @@ def _changed_users(config: ClusterConfig, given: Mapping[str, str], *, has_hosts
         rules[DEFAULT_USER] = ["reset", "on", login, "allkeys", "allchannels", "allcommands"]
     # Nodes that join by password need it in plaintext, but ACL users store only its hash.
     if "requirepass" in given and not (
-        config.takes_guests and COMMON_USER + DEFAULT_USER not in config.common
+        config.takes_guests and USER_SETTING_PREFIX + DEFAULT_USER not in config.common
     ):
         login = f">{given['requirepass']}" if given["requirepass"] else "nopass"
         rules.setdefault(DEFAULT_USER, []).extend(["resetpass", login])
     if not has_hosts:
-        rules = {name: each for name, each in rules.items() if COMMON_USER + name in config.common}
+        rules = {name: each for name, each in rules.items() if USER_SETTING_PREFIX + name in config.common}
     users = {name: _rules_of(config, name, each) for name, each in rules.items()}
     present = {name for name, *_rules in _users_in(config.settings.get(USERS, ""))}
     changed = {
@@ -100,7 +100,7 @@ def _changed_users(config: ClusterConfig, given: Mapping[str, str], *, has_hosts
         # only if it is listed.
         before = {name for name, *_rules in _users_in(config.given.get(USERS, ""))}
         changed |= dict.fromkeys(before & present - users.keys() - {DEFAULT_USER}, "")
-    return {COMMON_USER + name: each for name, each in changed.items()}
+    return {USER_SETTING_PREFIX + name: each for name, each in changed.items()}
 
 
 def _rules_of(config: ClusterConfig, name: str, rules: Sequence[str]) -> str:

@@ -8,7 +8,7 @@ import attrs
 
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.view import WILDCARD_HOSTS
-from pycluster.runtime.info import UNREADABLE, info_fields
+from pycluster.runtime.info import PARSE_ERRORS, info_fields
 from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -158,7 +158,7 @@ def _usage(directory: ClusterDirectory, config: ClusterConfig, node: _Node) -> _
             keys=sum(int(value.partition(",")[0].removeprefix("keys=")) for value in databases),
             evicts=info["maxmemory_policy"] != NOEVICTION,
         )
-    except (OSError, *UNREADABLE):
+    except (OSError, *PARSE_ERRORS):
         return None
     return None if info.get("loading") == "1" else usage
 

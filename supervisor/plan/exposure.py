@@ -4,8 +4,8 @@ from contextlib import suppress
 
 from pycluster.runtime.member_login import secrets_of
 from pycluster.runtime.redis_conf import ConfigFileError
-from pycluster.runtime.text import words_of
-from pycluster.runtime.user_lines import COMMON_USER, DEFAULT_USER, user_name
+from pycluster.runtime.text import split_on_spaces
+from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, user_name
 from pycluster.supervisor.advice import command_words
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -27,7 +27,9 @@ LEGACY_SECRET_WARNING = (
 
 def notes_on_password(config: ClusterConfig) -> list[str]:
     """Return a warning if a password is set for a disabled default user."""
-    words = [words_of(line) for line in lines_of_users(config.settings) if user_name(line) == DEFAULT_USER]
+    words = [
+        split_on_spaces(line) for line in lines_of_users(config.settings) if user_name(line) == DEFAULT_USER
+    ]
     states = [word for line in words for word in line if word in ("on", "off")]
     return (
         ["the default user is disabled, so this password cannot be used to log in"]
@@ -84,7 +86,7 @@ def _notes_on_console(directory: ClusterDirectory, config: ClusterConfig) -> lis
 
 def _password_command(directory: ClusterDirectory, config: ClusterConfig) -> str:
     """Return the command that sets the default user's password, in backticks."""
-    if COMMON_USER + DEFAULT_USER in config.common:
+    if USER_SETTING_PREFIX + DEFAULT_USER in config.common:
         return "`" + command_words("acl set default resetpass '>PASSWORD'", directory.path) + "`"
     return f"`{command_words('up', directory.path)} --requirepass-file FILE`"
 
@@ -107,7 +109,7 @@ def _open_users(directory: ClusterDirectory, config: ClusterConfig) -> list[str]
             pass
         else:
             is_protected = fields_of(settings).get("protected-mode") == "yes"
-            lines = [words_of(str(line)) for line in users] if isinstance(users, list) else []
+            lines = [split_on_spaces(str(line)) for line in users] if isinstance(users, list) else []
             return [] if is_protected else [words[1] for words in lines if {"on", "nopass"} <= {*words[2:]}]
 
     from pycluster.node.kept_settings import read_kept

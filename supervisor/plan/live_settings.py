@@ -7,7 +7,7 @@ import hiredis
 
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError, split_args
-from pycluster.runtime.user_lines import COMMON_USER, USERS, each_line, users_among
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, each_line, users_in_setting_names
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -72,7 +72,7 @@ def change_running(
     problems: list[tuple[str, str]] = []
     missed: dict[str, Collection[str]] = {}
     is_refused = False
-    single = users_among(dropped)
+    single = users_in_setting_names(dropped)
     # A node receives its listening sockets only at startup.
     other_ports = {
         plan
@@ -89,7 +89,7 @@ def change_running(
         if plan.node_id not in alive:
             continue
         lines = changes.pop(USERS, None)
-        changed_users = () if lines is None else [COMMON_USER + name for name in single] or [USERS]
+        changed_users = () if lines is None else [USER_SETTING_PREFIX + name for name in single] or [USERS]
         names = (*changes, *changed_users)
         target = Target.to(before, plan)
         try:
@@ -117,8 +117,8 @@ def changed_settings(
     from pycluster.node.opening import member_settings
 
     old, new = (member_settings(settings_of(config, plan)) for config in (before, after))
-    if users_among(dropped):
-        dropped = {USERS, *(name for name in dropped if not name.startswith(COMMON_USER))}
+    if users_in_setting_names(dropped):
+        dropped = {USERS, *(name for name in dropped if not name.startswith(USER_SETTING_PREFIX))}
     for name in {*old, *dropped} - new.keys():
         new[name] = "" if name == USERS else default_of(name)
     return {name: value for name, value in new.items() if old.get(name) != value or name in dropped}

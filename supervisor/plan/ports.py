@@ -9,7 +9,7 @@ from collections.abc import Collection
 import attrs
 
 from pycluster.runtime import clock
-from pycluster.runtime.bind import MISSING, PORT_MAX, resolve_bind
+from pycluster.runtime.bind import ADDRESS_UNAVAILABLE_ERRNOS, PORT_MAX, resolve_bind
 from pycluster.supervisor.advice import BIND_DEFAULT
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -192,9 +192,9 @@ def bind_problem(bind: str, port: int) -> int | None:
     except OSError:
         return errno.EADDRNOTAVAIL
     problems = [_problem_at(host, port) for host in addresses]
-    missing = [problem for problem in problems if problem in MISSING]
+    missing = [problem for problem in problems if problem in ADDRESS_UNAVAILABLE_ERRNOS]
     for problem, may_be_missing in zip(problems, addresses.values(), strict=True):
-        if problem is not None and not (may_be_missing and problem in MISSING):
+        if problem is not None and not (may_be_missing and problem in ADDRESS_UNAVAILABLE_ERRNOS):
             return problem
     return missing[0] if len(missing) == len(addresses) else None
 

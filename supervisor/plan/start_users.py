@@ -4,7 +4,14 @@ import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from pycluster.runtime.user_lines import DEFAULT_USER, USERS, each_line, plain_name, user_name, users_among
+from pycluster.runtime.user_lines import (
+    DEFAULT_USER,
+    USERS,
+    each_line,
+    unquote_name,
+    user_name,
+    users_in_setting_names,
+)
 from pycluster.supervisor.advice import command_words
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.settings.settings import hash_passwords
@@ -22,7 +29,7 @@ def without_changes_of_users(
     if USERS not in given or before.settings.get("aclfile"):
         return dict(given), []
     present, named = _lines_by_name(before.settings), _lines_by_name(hash_passwords(given))
-    common = users_among(before.common)
+    common = users_in_setting_names(before.common)
     own = {name: line for name, line in named.items() if name not in common}
     new = [name for name in own if name not in {*present, DEFAULT_USER}]
     notes = [
@@ -64,7 +71,7 @@ def _named_before(config: ClusterConfig) -> list[str]:
 
 
 def _lines_by_name(settings: Mapping[str, str]) -> dict[str, str]:
-    return {plain_name(user_name(line)): line for line in each_line(settings.get(USERS, ""))}
+    return {unquote_name(user_name(line)): line for line in each_line(settings.get(USERS, ""))}
 
 
 def _staying(path: Path, names: Sequence[str]) -> str:

@@ -4,7 +4,7 @@ import os
 from typing import Any
 
 from pycluster.bus.spec import spec_fields_from_settings, tls_settings_of
-from pycluster.runtime.user_lines import COMMON_USER
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -34,7 +34,9 @@ def node_request(
             "bus_socket": str(directory.bus_socket),
             "settings": settings_of(config, plan),
             "user_versions": {
-                name: each.version for name, each in config.common.items() if name.startswith(COMMON_USER)
+                name: each.version
+                for name, each in config.common.items()
+                if name.startswith(USER_SETTING_PREFIX)
             },
             "secret": config.secret,
             "log_format": config.log_format,

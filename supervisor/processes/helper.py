@@ -102,7 +102,7 @@ class HelperKeeper(ABC):
                 tasks.cancel_scope.cancel()
 
             tasks.start_soon(end_with_news)
-            await identity.wait_ended()
+            await identity.wait_for_exit()
             self.identity = None
             status = describe_status(await self._forker.exit_status(identity.pid))
             log.log(

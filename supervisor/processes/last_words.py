@@ -4,7 +4,7 @@ import os
 import re
 from pathlib import Path
 
-from pycluster.runtime.text import lines_of
+from pycluster.runtime.text import split_lines
 
 READ_BYTES = 64 * 1024
 _REFUSAL = re.compile(r"([^:]+) \(os error \d+\)")
@@ -32,7 +32,7 @@ def _last_lines(path: Path, since_bytes: int = 0) -> list[str]:
             size = file.seek(0, os.SEEK_END)
             # If the file has shrunk, it has been replaced, so ignore the offset.
             file.seek(max(since_bytes if since_bytes <= size else 0, size - READ_BYTES))
-            return lines_of(file.read().decode(errors="replace"))
+            return split_lines(file.read().decode(errors="replace"))
     except OSError:
         return []
 

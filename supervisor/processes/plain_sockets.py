@@ -11,7 +11,7 @@ import socket
 from collections.abc import Collection
 from pathlib import Path
 
-from pycluster.runtime.client_sockets import change_access, listen_beside, port_of
+from pycluster.runtime.client_sockets import change_access, listen_unix, port_of
 from pycluster.runtime.listeners import open_listeners
 from pycluster.runtime.shared_sockets import fetch
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -88,7 +88,7 @@ def _listen_on_this_host(
     """Listen on a port's companion Unix socket. Return an empty list if that is not possible."""
     mode, group = _access(config)
     try:
-        return [listen_beside(directory.path, port, mode=mode, group=group)]
+        return [listen_unix(directory.path, port, mode=mode, group=group)]
     except OSError as exc:
         log.info("no Unix socket for port %d, so local clients use TCP: %s", port, exc)
         return []

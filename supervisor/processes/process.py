@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 
 from pycluster.runtime import clock, processes
-from pycluster.runtime.processes import ALIVE_INTERVAL_S, ProcessIdentity
+from pycluster.runtime.processes import POLL_INTERVAL_S, ProcessIdentity
 
 # Grace period between SIGTERM and SIGKILL. A node waits up to `shutdown-timeout` (10 s) for its replicas, and
 # then needs some time to exit.
@@ -87,7 +87,7 @@ def _wait_by_looking(
     now_ms = watched_ms = clock.monotonic_ms()
     deadline_ms = now_ms + timeout_ms
     while (waiting := [each for each in identities if each.is_alive()]) and now_ms < deadline_ms:
-        time.sleep(ALIVE_INTERVAL_S)
+        time.sleep(POLL_INTERVAL_S)
         now_ms = clock.monotonic_ms()
         if watcher is not None and now_ms - watched_ms >= LOOK_INTERVAL_MS:
             watcher(waiting)

@@ -50,7 +50,7 @@ class RelayKeeper(HelperKeeper):
         with contextlib.suppress(OSError), trio.socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as control:
             await control.sendto(b"leave\n", str(self._directory.path / CONTROL_NAME))
         with trio.move_on_after(LEAVING_S):
-            await identity.wait_ended()
+            await identity.wait_for_exit()
         await super()._end(identity)
 
     def _request(self, config: ClusterConfig) -> dict[str, Any] | None:

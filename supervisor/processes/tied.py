@@ -5,7 +5,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Mapping, Sequence
 
-from pycluster.runtime.secret_settings import environment_of
+from pycluster.runtime.secret_settings import move_secrets_to_env
 
 
 def start_tied(
@@ -22,7 +22,7 @@ def start_tied(
     Returns:
         The process and the parent's end of the socket.
     """
-    environment, others = environment_of(settings)
+    environment, others = move_secrets_to_env(settings)
     options = [arg for name, value in others.items() for arg in (f"--{name}", value)]
     ours, theirs = socket.socketpair()
     with theirs:

@@ -5,9 +5,9 @@ from collections.abc import Mapping
 import attrs
 import hiredis
 
-from pycluster.runtime.info import UNREADABLE
+from pycluster.runtime.info import PARSE_ERRORS
 from pycluster.runtime.info import info_fields as info_fields
-from pycluster.runtime.text import lines_of
+from pycluster.runtime.text import split_lines
 from pycluster.supervisor.report.databases import DatabaseState, parse_databases
 from pycluster.supervisor.report.node_problems import (
     disk_problem,
@@ -149,7 +149,7 @@ class Conversation:
             return None
         try:
             return parse_plain(self._replies[0]) if self._is_plain else parse_reply(*self._replies)
-        except UNREADABLE as exc:
+        except PARSE_ERRORS as exc:
             raise ProbeError(f"malformed INFO field: {exc!r:.200}") from exc
 
     def _take(self, reply: object) -> None:
@@ -168,7 +168,7 @@ def parse_reply(info: str, nodes: str, replication: str) -> NodeReply:
     Raises:
         ProbeError: a reply is malformed.
     """
-    roles = {role.node_id: role for role in map(_parse_line, lines_of(nodes))}
+    roles = {role.node_id: role for role in map(_parse_line, split_lines(nodes))}
     myself = next((role.node_id for role in roles.values() if "myself" in role.flags), None)
     if myself is None:
         raise ProbeError("the node does not list itself")

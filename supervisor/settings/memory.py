@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 
 from pycluster.runtime.bind import PORT_MAX
-from pycluster.runtime.redis_conf import ADDING_UP
+from pycluster.runtime.redis_conf import CUMULATIVE_SETTINGS
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.cgroups import memory_limit_bytes
 from pycluster.supervisor.settings.settings import check_settings, with_whole_sizes
@@ -117,7 +117,7 @@ def added_up(given: Iterable[tuple[str, str]]) -> dict[str, str]:
     """
     settings: dict[str, str] = {}
     for name, value in given:
-        before = settings.get(name) if name in ADDING_UP else ""
+        before = settings.get(name) if name in CUMULATIVE_SETTINGS else ""
         settings[name] = f"{before} {value}" if before and value else value
     return settings
 

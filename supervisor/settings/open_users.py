@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from pycluster.runtime.bind import is_loopback, parse_bind
-from pycluster.runtime.text import words_of
+from pycluster.runtime.text import split_on_spaces
 from pycluster.runtime.text_files import TextEncodingError
 from pycluster.runtime.user_lines import DEFAULT_USER, USERS, each_line, lines_of_file, user_name
 from pycluster.supervisor.wording import few
@@ -55,7 +55,7 @@ def lines_of_users(settings: Mapping[str, str]) -> list[str]:
 
 def _needs_no_password(line: str) -> bool:
     is_on = is_open = False
-    for rule in words_of(line)[1:]:
+    for rule in split_on_spaces(line)[1:]:
         if rule in ("on", "off", "reset"):
             is_on = rule == "on"
         if rule == "nopass":

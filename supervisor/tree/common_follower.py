@@ -17,7 +17,7 @@ from pycluster.cluster.messages.local import (
 from pycluster.cluster.messages.settings import SettingsUpdate, WatchSettings
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
-from pycluster.runtime.user_lines import COMMON_USER, users_among
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX, users_in_setting_names
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
@@ -144,11 +144,13 @@ class CommonFollower:
         """Remove the per-node overrides that nodes have saved for their next start."""
         from pycluster.node.kept_settings import follow_users
 
-        settings = [name for name in names if not name.startswith(COMMON_USER)]
+        settings = [name for name in names if not name.startswith(USER_SETTING_PREFIX)]
         drop_kept(self._directory, after, lambda _plan: dict.fromkeys(settings, ""))
         rules = {
-            user: after.common[COMMON_USER + user].value if COMMON_USER + user in after.common else ""
-            for user in users_among(names)
+            user: after.common[USER_SETTING_PREFIX + user].value
+            if USER_SETTING_PREFIX + user in after.common
+            else ""
+            for user in users_in_setting_names(names)
         }
         for plan in after.nodes if rules else ():
             folder = self._directory.node_directory(plan)

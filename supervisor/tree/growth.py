@@ -22,7 +22,7 @@ from pycluster.cluster.messages.members import (
     MoveReplica,
     RemoveNodesRequest,
 )
-from pycluster.runtime.client_sockets import remove_dead
+from pycluster.runtime.client_sockets import remove_stale_sockets
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -246,7 +246,7 @@ class Growth:
                 pass
             except OSError as exc:
                 log.warning("cannot delete the files of %s: %s", plan.name, exc)
-            remove_dead(self._directory.path, [plan.port])
+            remove_stale_sockets(self._directory.path, [plan.port])
 
     async def _ask(self, question: AddNodesRequest | RemoveNodesRequest | MoveReplica) -> None:
         """Send a membership change to the bus.

@@ -146,7 +146,7 @@ class Keeper:
                 tasks.start_soon(self._notice_serving, child, child.plan)
             else:
                 tasks.start_soon(self._watch_bus, identity)
-            await identity.wait_ended()
+            await identity.wait_for_exit()
             tasks.cancel_scope.cancel()
         child.identity = None
         child.is_loading = False

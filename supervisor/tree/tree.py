@@ -8,7 +8,7 @@ import trio
 
 from pycluster.node.file_names import RESTART_NAME
 from pycluster.runtime import clock
-from pycluster.runtime.full_stop import end_full_stop, show_full_stop
+from pycluster.runtime.full_stop import create_shutdown_marker, remove_shutdown_marker
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -195,7 +195,7 @@ class ProcessTree:
         if not goes_on:
             # Nodes may have been signalled directly too. Mark the full shutdown, so that they do not save
             # their data for a restart.
-            show_full_stop(self.directory.path)
+            create_shutdown_marker(self.directory.path)
         await self._starter.settle()
         bus = [] if self.bus.identity is None else [self.bus.identity]
         if goes_on:
@@ -214,7 +214,7 @@ class ProcessTree:
             for each in self.nodes:
                 if each.plan and each.serving_since_ms is not None:
                     (self.directory.node_directory(each.plan) / RESTART_NAME).unlink(missing_ok=True)
-        end_full_stop(self.directory.path)
+        remove_shutdown_marker(self.directory.path)
         return problems
 
     def kill(self) -> None:

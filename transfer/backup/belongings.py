@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from pycluster.client import Cluster, ClusterError, ResponseError
-from pycluster.runtime.text import words_of
+from pycluster.runtime.text import split_on_spaces
 from pycluster.runtime.user_lines import DEFAULT_USER, user_name
 from pycluster.transfer.backup.origins import functions_of
 from pycluster.transfer.errors import TargetError
@@ -54,7 +54,7 @@ def without_unknown_rules(client: Cluster[bytes], line: str) -> tuple[str, list[
 
     A rule that denies an unknown category is kept: the target may have those commands in another category.
     """
-    name, *args = words_of(line)
+    name, *args = split_on_spaces(line)
     if not why_refused(client, name, args):
         return line, []
     kept, removed = [name], []
@@ -85,7 +85,7 @@ def why_refused(client: Cluster[bytes], name: str, rules: Sequence[str]) -> str:
 def set_users(client: Cluster[bytes], lines: Sequence[str]) -> bool:
     """Create or replace users on all nodes. Return whether they were persisted. Raises TargetError."""
     for line in lines:
-        name, *rules = words_of(line)
+        name, *rules = split_on_spaces(line)
         for reply in client.execute_all("ACL", "SETUSER", name, "reset", *rules, replicas=True).values():
             if isinstance(reply, Exception):
                 raise TargetError(f"the target rejected user {name}: {reply}") from reply
@@ -103,5 +103,5 @@ def _each(lines: Sequence[str]) -> list[str]:
 
 
 def _is_untouched(line: str) -> bool:
-    name, *rules = words_of(line)
+    name, *rules = split_on_spaces(line)
     return name == DEFAULT_USER and _UNTOUCHED.issuperset(rules)

@@ -6,8 +6,8 @@ from pathlib import Path
 import attrs
 
 from pycluster.cluster.charter.setting_changes import ChangeSettings
-from pycluster.runtime.text import words_of
-from pycluster.runtime.user_lines import COMMON_USER, user_name
+from pycluster.runtime.text import split_on_spaces
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX, user_name
 from pycluster.supervisor.claiming.checks import check_clients, check_memory_shares, checked_change
 from pycluster.supervisor.claiming.claim import claim
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -63,7 +63,7 @@ def has_user_file(path: Path) -> bool:
 
 def stored_user(line: str) -> str:
     """Return a user's line as `acl set` would store it; raises `InputError` for an invalid rule."""
-    name, *rules = words_of(line)
+    name, *rules = split_on_spaces(line)
     return changed_user({}, name, ["reset", *rules])
 
 
@@ -74,7 +74,7 @@ def give_users(path: Path, users: Sequence[str]) -> list[str]:
     Raises SupervisorError.
     """
     directory, _config = open_cluster(path)
-    given = {COMMON_USER + user_name(line): stored_user(line).partition(" ")[2] for line in users}
+    given = {USER_SETTING_PREFIX + user_name(line): stored_user(line).partition(" ")[2] for line in users}
     return change_all(directory, lambda common: ChangeSettings(since=common.version, given=given))
 
 

@@ -11,7 +11,7 @@ import attrs
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime import clock
 from pycluster.runtime.key_patterns import matcher
-from pycluster.runtime.text import words_of
+from pycluster.runtime.text import split_on_spaces
 from pycluster.runtime.user_lines import user_name
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
@@ -270,7 +270,7 @@ class RestoreRun:
     def _adapt_user(self, client: Cluster[bytes], line: str) -> str:
         """Return a user's line as the target accepts it, or record a failure and return an empty string."""
         line, removed = without_unknown_rules(client, line)
-        name, *rules = words_of(line)
+        name, *rules = split_on_spaces(line)
         path, problem = self._plan.path, ""
         if path is None or has_user_file(path):
             problem = why_refused(client, name, rules)

@@ -75,7 +75,7 @@ class ReadThrough(Lookup):
         blocked_max: int = BLOCKED_MAX,
         now_ms: Callable[[], int] = clock.unix_ms,
         monotonic_ms: Callable[[], int] = clock.monotonic_ms,
-        random_share: Callable[[], float] = clock.random_share,
+        random_share: Callable[[], float] = clock.random_fraction,
     ) -> None:
         super().__init__(values, breaker, now_ms, monotonic_ms)
         self.flights, self.counts = Flights(event), Counts()

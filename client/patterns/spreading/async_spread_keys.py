@@ -54,7 +54,7 @@ class _Spread:
         source_key, has_copies = self.key(key, 0), True
         if self._hot.reads:
             has_copies = yield from self._is_hot(source_key)
-        name = self.key(key, int(clock.random_share() * self._copies)) if has_copies else source_key
+        name = self.key(key, int(clock.random_fraction() * self._copies)) if has_copies else source_key
         value: bytes | None = yield Send(read("GET", name))
         if value is None and self._hot.reads and name != source_key:
             value = yield from self._copy(source_key, name)

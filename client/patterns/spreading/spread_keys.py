@@ -55,7 +55,7 @@ class _Spread:
         home, has_copies = self.key(key, 0), True
         if self._hot.reads:
             has_copies = yield from self._is_hot(home)
-        name = self.key(key, int(clock.random_share() * self._copies)) if has_copies else home
+        name = self.key(key, int(clock.random_fraction() * self._copies)) if has_copies else home
         value: bytes | None = yield Send(read("GET", name))
         if value is None and self._hot.reads and name != home:
             value = yield from self._copy(home, name)

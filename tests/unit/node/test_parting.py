@@ -11,7 +11,7 @@ from pycluster.cluster.care.handover import SwitchoverOutcome
 from pycluster.cluster.messages.runs import CleanShutdown
 from pycluster.node.member.bus_link import BUS_DISCONNECTED
 from pycluster.node.member.parting import CATCH_UP_TIMEOUT_S, REPLICA_SYNC_TIMEOUT_S, ShutdownCoordinator
-from pycluster.runtime.full_stop import show_full_stop
+from pycluster.runtime.full_stop import create_shutdown_marker
 
 LOADING, NO_COPY = SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value
 
@@ -84,7 +84,7 @@ async def test_nobody_is_waited_for_where_that_is_not_wanted_or_all_nodes_end(
 ) -> None:
     shard = Shard(loads_s=15)
     assert await parting(shard, tmp_path).switch_over(wait_for_sync=False) == LOADING
-    show_full_stop(tmp_path)
+    create_shutdown_marker(tmp_path)
     assert await parting(shard, tmp_path).switch_over(wait_for_sync=True) == LOADING
     assert (shard.now_s, shard.states) == (0, [])
 

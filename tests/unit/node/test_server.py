@@ -25,7 +25,7 @@ from pycluster.node.member.process import serve_member
 from pycluster.node.spec import NodeSpec
 from pycluster.node.standalone import ListeningNode, StandaloneSpec, open_standalone
 from pycluster.node.standalone_server import serve_standalone
-from pycluster.runtime.client_sockets import remove_dead
+from pycluster.runtime.client_sockets import remove_stale_sockets
 
 HOST = "127.0.0.1"
 
@@ -72,7 +72,7 @@ def ports() -> list[int]:
 def specs(tmp_path: Path, ports: list[int]) -> Iterator[list[NodeSpec]]:
     """Nodes 0 and 1, primaries, and 2, a replica of 0."""
     yield [node_spec(index, tmp_path, port=port) for index, port in enumerate(ports)]
-    remove_dead(tmp_path)
+    remove_stale_sockets(tmp_path)
 
 
 @pytest.fixture

@@ -6,10 +6,10 @@ import pytest
 
 from pycluster.runtime import client_sockets
 from pycluster.runtime.client_sockets import (
-    listen_beside,
-    make_folder,
+    ensure_socket_folder,
+    listen_unix,
     port_of,
-    remove_dead,
+    remove_stale_sockets,
     socket_folder,
     socket_path,
 )
@@ -32,8 +32,8 @@ def test_each_directory_has_a_folder_of_its_own_whatever_it_is_called(tmp_path: 
 
 def test_other_users_may_enter_and_connect_unless_the_settings_say_otherwise(tmp_path: Path) -> None:
     with (
-        listen_beside(tmp_path, 1, mode=0, group="") as open_to_all,
-        listen_beside(tmp_path, 2, mode=0o700, group=str(os.getegid())) as private,
+        listen_unix(tmp_path, 1, mode=0, group="") as open_to_all,
+        listen_unix(tmp_path, 2, mode=0o700, group=str(os.getegid())) as private,
     ):
         assert socket_folder(tmp_path).stat().st_mode & 0o777 == 0o755
         modes = [Path(each.getsockname()).stat().st_mode & 0o777 for each in (open_to_all, private)]
@@ -42,24 +42,24 @@ def test_other_users_may_enter_and_connect_unless_the_settings_say_otherwise(tmp
 
 
 def test_a_dead_process_leaves_nothing_that_stays(tmp_path: Path) -> None:
-    listen_beside(tmp_path, 1, mode=0, group="").close()
-    with listen_beside(tmp_path, 1, mode=0, group="") as living:
+    listen_unix(tmp_path, 1, mode=0, group="").close()
+    with listen_unix(tmp_path, 1, mode=0, group="") as living:
         with pytest.raises(OSError, match="in use"):
-            listen_beside(tmp_path, 1, mode=0, group="")
-        listen_beside(tmp_path, 2, mode=0, group="").close()
-        remove_dead(tmp_path)
+            listen_unix(tmp_path, 1, mode=0, group="")
+        listen_unix(tmp_path, 2, mode=0, group="").close()
+        remove_stale_sockets(tmp_path)
         assert [each.name for each in socket_folder(tmp_path).iterdir()] == ["1.sock"]
         with socket.socket(socket.AF_UNIX) as client:
             client.connect(living.getsockname())
-    remove_dead(tmp_path, [1])
+    remove_stale_sockets(tmp_path, [1])
     assert list(socket_folder(tmp_path).iterdir()) == []
-    remove_dead(tmp_path)
+    remove_stale_sockets(tmp_path)
     assert not socket_folder(tmp_path).exists()
-    remove_dead(tmp_path)
+    remove_stale_sockets(tmp_path)
 
 
 def test_a_name_that_somebody_else_has_taken_is_not_used(tmp_path: Path) -> None:
     (tmp_path / "theirs").mkdir()
     (tmp_path / "folder").symlink_to(tmp_path / "theirs")
     with pytest.raises(PermissionError, match="another user"):
-        make_folder(tmp_path / "folder")
+        ensure_socket_folder(tmp_path / "folder")

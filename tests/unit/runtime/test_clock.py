@@ -12,7 +12,7 @@ from pycluster.runtime import clock
 @pytest.mark.parametrize(
     "make",
     [
-        clock.random_share,
+        clock.random_fraction,
         clock.new_token,
         clock.new_node_id,
         clock.new_secret,

@@ -14,23 +14,23 @@ ANSWER = "6789a7d511ac8555634eb6b38ccd84f392144ff1a76c8b9d3667857793ddad5f"
 )
 def test_both_ends_prove_that_they_know_the_secret_and_neither_sends_it(answer: str, is_let_in: bool) -> None:
     login = MemberLogin("secret", OURS)
-    assert login.question == ("AUTH", INTERNAL_USER, "CHALLENGE", OURS)
+    assert login.challenge_command == ("AUTH", INTERNAL_USER, "CHALLENGE", OURS)
     assert login.feed(THEIRS) == ("AUTH", INTERNAL_USER, "PROOF", PROOF)
     assert login.feed(answer) is None
-    assert login.is_let_in is is_let_in
+    assert login.is_authenticated is is_let_in
 
 
 @pytest.mark.parametrize("reply", ["", "OK", "PONG"])
 def test_who_knows_no_such_proof_is_told_nothing_more(reply: str) -> None:
     login = MemberLogin("secret", OURS)
     assert login.feed(reply) is None
-    assert not login.is_let_in
+    assert not login.is_authenticated
 
 
 def test_the_secret_before_is_proved_to_who_does_not_know_that_of_now() -> None:
     login = MemberLogin("new\nsecret", OURS)
     assert login.feed(THEIRS) != ("AUTH", INTERNAL_USER, "PROOF", PROOF)
-    assert login.feed("") == login.question
+    assert login.feed("") == login.challenge_command
     assert login.feed(THEIRS) == ("AUTH", INTERNAL_USER, "PROOF", PROOF)
     assert login.feed(ANSWER) is None
-    assert login.is_let_in
+    assert login.is_authenticated

@@ -10,10 +10,10 @@ import pytest
 
 from pycluster.runtime.secret_settings import (
     SecretFileError,
-    environment_of,
-    from_file,
-    hidden,
-    take_from_environment,
+    move_secrets_to_env,
+    pop_secrets_from_env,
+    read_secret_option,
+    redact_args,
 )
 
 
@@ -38,7 +38,7 @@ from pycluster.runtime.secret_settings import (
 )
 def test_what_others_see_of_a_command_line_has_no_passwords(typed: str, shown: str) -> None:
     words = [word.encode() for word in shlex.split(typed)]
-    assert shlex.join(word.decode() for word in hidden(words)) == shlex.join(shlex.split(shown))
+    assert shlex.join(word.decode() for word in redact_args(words)) == shlex.join(shlex.split(shown))
 
 
 def test_a_process_hides_its_passwords_and_keeps_them() -> None:
@@ -55,20 +55,20 @@ def test_a_process_hides_its_passwords_and_keeps_them() -> None:
 def test_a_password_may_be_in_a_file(tmp_path: Path) -> None:
     file = tmp_path / "password"
     file.write_text("a password \nno more\n")
-    assert from_file("requirepass-file", str(file)) == ("requirepass", "a password ")
-    assert from_file("tls-cert-file", str(file)) is None
+    assert read_secret_option("requirepass-file", str(file)) == ("requirepass", "a password ")
+    assert read_secret_option("tls-cert-file", str(file)) is None
     file.write_text("\n")
     with pytest.raises(SecretFileError, match="no password in the first line"):
-        from_file("masterauth-file", str(file))
+        read_secret_option("masterauth-file", str(file))
     with pytest.raises(SecretFileError, match="No such file"):
-        from_file("requirepass-file", str(tmp_path / "other"))
+        read_secret_option("requirepass-file", str(tmp_path / "other"))
 
 
 def test_the_environment_has_secrets_for_one_process(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYCLUSTER_REQUIREPASS", "outer")
-    environment, others = environment_of({"tls-key-file-pass": "inner", "port": "1"})
+    environment, others = move_secrets_to_env({"tls-key-file-pass": "inner", "port": "1"})
     assert others == {"port": "1"}
     assert environment["PYCLUSTER_TLS_KEY_FILE_PASS"] == "inner"
     assert "PYCLUSTER_REQUIREPASS" not in environment
-    assert take_from_environment() == {"requirepass": "outer"}
+    assert pop_secrets_from_env() == {"requirepass": "outer"}
     assert "PYCLUSTER_REQUIREPASS" not in os.environ

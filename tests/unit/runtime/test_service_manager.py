@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.runtime.service_manager import say_ready
+from pycluster.runtime.service_manager import notify_ready
 
 
 def test_it_hears_when_all_is_ready(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(tmp_path / "notify"))
         monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))
-        say_ready()
+        notify_ready()
         assert manager.recv(100) == b"READY=1"
 
 
@@ -22,5 +22,5 @@ def test_one_that_is_gone_stops_nobody(
 ) -> None:
     monkeypatch.setenv("NOTIFY_SOCKET", f"@{tmp_path}")
     with caplog.at_level(logging.WARNING):
-        say_ready()
+        notify_ready()
     assert "Connection refused" in caplog.text

@@ -6,7 +6,7 @@ import pytest
 
 from pycluster.client.commands import info
 from pycluster.runtime.secret_settings import read_password
-from pycluster.runtime.text import lines_of, words_of
+from pycluster.runtime.text import split_lines, split_on_spaces
 from pycluster.supervisor.report.node_replies import info_fields
 
 ODD = "a\x0b\x0c\x1c\x85\xa0\u2028\u2029b"
@@ -14,11 +14,11 @@ ODD = "a\x0b\x0c\x1c\x85\xa0\u2028\u2029b"
 
 @pytest.mark.parametrize("text", ["", "\n", "a", "a\n", "a\r\n\r\nb", "a\nb\r\n"])
 def test_plain_lines_are_those_of_python(text: str) -> None:
-    assert lines_of(text) == text.splitlines()
+    assert split_lines(text) == text.splitlines()
 
 
 def test_only_spaces_part_words() -> None:
-    assert words_of(f"user  {ODD} on") == ["user", ODD, "on"]
+    assert split_on_spaces(f"user  {ODD} on") == ["user", ODD, "on"]
 
 
 def test_the_name_of_an_error_stays_whole() -> None:

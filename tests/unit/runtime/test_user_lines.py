@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pycluster.runtime.redis_conf import format_line, parse, settings_of, split_args
-from pycluster.runtime.user_lines import USERS, add_user, join_args, lines_of_file, plain_name, user_line
+from pycluster.runtime.user_lines import USERS, add_user, join_args, lines_of_file, unquote_name, user_line
 
 words = st.text(
     st.characters(min_codepoint=32, max_codepoint=0x17F, exclude_characters="\x7f\xa0"), min_size=1
@@ -19,7 +19,7 @@ def test_the_words_of_a_user_come_back_from_its_line(rules: list[str]) -> None:
 
 @given(name=words.filter(str.strip))
 def test_the_name_in_a_line_is_that_of_its_user(name: str) -> None:
-    assert plain_name(join_args([name])) == name
+    assert unquote_name(join_args([name])) == name
 
 
 @pytest.mark.parametrize("given_words", [["ada", "on", "~a"], ["ada on ~a"]])

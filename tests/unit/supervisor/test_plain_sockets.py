@@ -9,7 +9,7 @@ from pathlib import Path
 import attrs
 import pytest
 
-from pycluster.runtime.client_sockets import remove_dead, socket_path
+from pycluster.runtime.client_sockets import remove_stale_sockets, socket_path
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.plan.up_options import UpOptions
@@ -33,7 +33,7 @@ def test_a_socket_that_listens_follows_later_settings(tmp_path: Path) -> None:
         assert access(unixsocketperm="770", unixsocketgroup=str(other)) == (0o770, other)
         assert access(unixsocketperm="700", unixsocketgroup="gone-since") == (0o700, other)
         assert access() == (0o777, own)
-    remove_dead(tmp_path)
+    remove_stale_sockets(tmp_path)
 
 
 @pytest.mark.parametrize(

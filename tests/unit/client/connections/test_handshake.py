@@ -8,7 +8,7 @@ from pycluster.client.address import Address
 from pycluster.client.connections.handshake import handshake_steps
 from pycluster.client.errors import AuthenticationError, ConnectionFailedError, LoadingError, error_from_reply
 from pycluster.client.options import ClientOptions, ReadFrom
-from pycluster.runtime.member_login import INTERNAL_USER, NUMBER_DIGITS
+from pycluster.runtime.member_login import INTERNAL_USER, NONCE_DIGITS
 
 NODE = Address("h", 1)
 LIBRARY = ("CLIENT", "SETINFO", "LIB-NAME", "pycluster")
@@ -63,7 +63,7 @@ def test_a_wrong_password_is_reported_as_such() -> None:
 def test_a_member_of_the_cluster_logs_in_whether_replies_are_text_or_bytes(decode: bool) -> None:
     greeting = handshake_steps(ClientOptions(username=INTERNAL_USER, password="secret"), NODE)
     [(*_words, number)] = next(greeting)
-    theirs = "0" * NUMBER_DIGITS
+    theirs = "0" * NONCE_DIGITS
     proof = hmac.digest(b"secret", f"pycluster login of the node {number}{theirs}".encode(), "sha256").hex()
     said = [reply if decode else reply.encode() for reply in (theirs, proof)]
     assert greeting.send(said[:1])[0][2] == "PROOF"
