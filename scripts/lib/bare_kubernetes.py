@@ -26,28 +26,28 @@ class Kubernetes:
         args = (*args, f"--kubeconfig={self.config}")
         return subprocess.run(args, input=text, capture_output=True, text=True, check=False, timeout=60)
 
-    def succeed(self, *args: str, text: str = "") -> str:
+    def check_output(self, *args: str, text: str = "") -> str:
         """Run a command and return its output. Exits the program if the command fails."""
-        done = self.run(*args, text=text)
-        if done.returncode:
-            raise SystemExit(f"{' '.join(args)}: {done.stderr}")
-        return done.stdout
+        completed = self.run(*args, text=text)
+        if completed.returncode:
+            raise SystemExit(f"{' '.join(args)}: {completed.stderr}")
+        return completed.stdout
 
     def get(self, *args: str) -> Any:
         """Return an object or a list of objects from `kubectl get`."""
-        return json.loads(self.succeed("kubectl", "get", *args, "--output=json"))
+        return json.loads(self.check_output("kubectl", "get", *args, "--output=json"))
 
     def apply(self, *objects: dict[str, Any]) -> None:
         """Create or update objects with `kubectl apply`."""
         text = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
-        self.succeed("kubectl", "apply", "--filename=-", text=text)
+        self.check_output("kubectl", "apply", "--filename=-", text=text)
 
 
 @contextmanager
-def running(place: Path, port: int) -> Iterator[Kubernetes]:
-    """Run the control plane, with its files in ``place`` and five consecutive ports starting at ``port``."""
+def running(directory: Path, port: int) -> Iterator[Kubernetes]:
+    """Run the control plane, with its files in ``directory`` and five consecutive ports starting at ``port``."""
     store, peers, api, controllers, scheduler = (f"{port + index}" for index in range(5))
-    key, tokens, config = place / "key", place / "tokens", place / "config"
+    key, tokens, config = directory / "key", directory / "tokens", directory / "config"
     subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)
     tokens.write_text("token,admin,admin,system:masters\n")
     cluster = {"server": f"https://{ADDRESS}:{api}", "insecure-skip-tls-verify": True}
@@ -59,16 +59,16 @@ def running(place: Path, port: int) -> Iterator[Kubernetes]:
     }
     config.write_text(json.dumps({"apiVersion": "v1", "kind": "Config", **context}))
     store_url, peer_url = f"http://{ADDRESS}:{store}", f"http://{ADDRESS}:{peers}"
-    follower = ("--leader-elect=false", f"--bind-address={ADDRESS}", f"--kubeconfig={config}")
+    component_options = ("--leader-elect=false", f"--bind-address={ADDRESS}", f"--kubeconfig={config}")
     kubernetes = Kubernetes(config)
     with ExitStack() as stack:
 
         def start(name: str, *options: str) -> None:
-            stack.enter_context(_process([name, *options], place / f"{name}.log"))
+            stack.enter_context(_process([name, *options], directory / f"{name}.log"))
 
         start(
             "etcd",
-            f"--data-dir={place / 'etcd'}",
+            f"--data-dir={directory / 'etcd'}",
             "--unsafe-no-fsync",
             f"--listen-client-urls={store_url}",
             f"--advertise-client-urls={store_url}",
@@ -81,7 +81,7 @@ def running(place: Path, port: int) -> Iterator[Kubernetes]:
             f"--etcd-servers={store_url}",
             f"--bind-address={ADDRESS}",
             f"--secure-port={api}",
-            f"--cert-dir={place / 'certificates'}",
+            f"--cert-dir={directory / 'certificates'}",
             "--service-account-issuer=https://localhost",
             f"--service-account-key-file={key}",
             f"--service-account-signing-key-file={key}",
@@ -93,12 +93,12 @@ def running(place: Path, port: int) -> Iterator[Kubernetes]:
         private_key = f"--service-account-private-key-file={key}"
         start(
             "kube-controller-manager",
-            *follower,
+            *component_options,
             f"--secure-port={controllers}",
             f"--controllers={CONTROLLERS}",
             private_key,
         )
-        start("kube-scheduler", *follower, f"--secure-port={scheduler}")
+        start("kube-scheduler", *component_options, f"--secure-port={scheduler}")
         yield kubernetes
 
 

@@ -72,10 +72,10 @@ ASYNC_ONLY: Final = "  # async only"
 
 def blocking(source: str) -> str:
     """Convert an async module's source to its blocking counterpart. Unused imports are not removed here."""
-    made = re.sub(r"\w+", lambda word: blocking_name(word[0]), without_async_only(source))
+    generated = re.sub(r"\w+", lambda word: blocking_name(word[0]), without_async_only(source))
     for pattern, replacement in WORDS.items():
-        made = re.sub(pattern, replacement, made)
-    return made
+        generated = re.sub(pattern, replacement, generated)
+    return generated
 
 
 def blocking_name(name: str) -> str:
@@ -91,20 +91,20 @@ def without_async_only(source: str) -> str:
     """
     lines = source.splitlines(keepends=True)
     marked = {number for number, line in enumerate(lines, 1) if line.rstrip().endswith(ASYNC_ONLY)}
-    left_out: set[int] = set()
+    omitted: set[int] = set()
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.stmt) and node.lineno in marked:
             decorators: list[ast.expr] = getattr(node, "decorator_list", [])
             first = min([node.lineno, *(one.lineno for one in decorators)])
-            left_out.update(range(first, (node.end_lineno or first) + 1))
-    if misplaced := marked - left_out:
+            omitted.update(range(first, (node.end_lineno or first) + 1))
+    if misplaced := marked - omitted:
         raise ValueError(
             f"line {min(misplaced)} ends with {ASYNC_ONLY.strip()}, but no statement begins on it"
         )
-    return "".join(line for number, line in enumerate(lines, 1) if number not in left_out)
+    return "".join(line for number, line in enumerate(lines, 1) if number not in omitted)
 
 
-def laid_out(source: str, name: str) -> str:
+def format_source(source: str, name: str) -> str:
     """Format ``source`` with Ruff and remove unused imports.
 
     Async generators cannot use ``yield from``, so Ruff also converts the equivalent loops (UP028).
@@ -120,15 +120,15 @@ def main(*, check: bool) -> int:
     status = 0
     for origin, name in MODULES.items():
         header = f"# Made from {Path(origin).name} by scripts/blocking: change that file instead.\n"
-        made = laid_out(header + blocking((CLIENT / origin).read_text()), name)
+        generated = format_source(header + blocking((CLIENT / origin).read_text()), name)
         target = CLIENT / name
-        if target.exists() and target.read_text() == made:
+        if target.exists() and target.read_text() == generated:
             continue
         if check:
             status = 1
             print(f"client/{name} is out of date with client/{origin}: run scripts/blocking", file=sys.stderr)
         else:
-            target.write_text(made)
+            target.write_text(generated)
             print(f"generated client/{name}")
     return status
 

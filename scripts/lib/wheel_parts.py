@@ -23,16 +23,19 @@ def libraries(crate: str, features: list[str], target: str) -> set[tuple[str, st
     # Exclude build-only dependencies, except `*-src` packages, which vendor C libraries.
     edges = {"normal,no-proc-macro": "", "normal,build": "-src"}
     found = set()
-    for edge, ending in edges.items():
+    for edge, suffix in edges.items():
         args = ["--manifest-path", f"{crate}/Cargo.toml", "--target", target, "--edges", edge, *features]
-        form = ["--prefix", "none", "--no-dedupe", "--format", "{p}|{l}"]
+        format_options = ["--prefix", "none", "--no-dedupe", "--format", "{p}|{l}"]
         tree = subprocess.run(
-            ["cargo", "tree", "--locked", *args, *form], stdout=subprocess.PIPE, text=True, check=True
+            ["cargo", "tree", "--locked", *args, *format_options],
+            stdout=subprocess.PIPE,
+            text=True,
+            check=True,
         )
         for line in tree.stdout.splitlines():
             package, _, licence = line.partition("|")
             name, version = package.split()[:2]
-            if name.endswith(ending) and not name.startswith("pycluster-"):
+            if name.endswith(suffix) and not name.startswith("pycluster-"):
                 found.add((name, version.removeprefix("v"), licence.replace("/", " OR ")))
     return found
 
