@@ -24,7 +24,7 @@ class Arguments(NamedTuple):
     options: str
 
 
-def read_arguments(args: Sequence[str]) -> Arguments:
+def parse_arguments(args: Sequence[str]) -> Arguments:
     """Parse ``[FILE|-] [--name value ...] [-]`` as redis-server does.
 
     An argument that starts with ``--`` begins a new option only if the previous option already has a value,

@@ -13,13 +13,13 @@ from pycluster.node.standalone import DEFERRED_SIGNALS
 from pycluster.server.main import main
 
 
-def _end_with(lifeline: int) -> None:
+def _terminate_on_eof(parent_fd: int) -> None:
     # Block the signals here so that they go to the main thread, which may not be ready to handle them yet.
     signal.pthread_sigmask(signal.SIG_BLOCK, DEFERRED_SIGNALS)
-    os.read(lifeline, 1)
+    os.read(parent_fd, 1)
     os.kill(os.getpid(), signal.SIGTERM)
 
 
 if __name__ == "__main__":
-    threading.Thread(target=_end_with, args=[int(sys.argv[1])], daemon=True).start()
+    threading.Thread(target=_terminate_on_eof, args=[int(sys.argv[1])], daemon=True).start()
     main(sys.argv[2:])

@@ -14,14 +14,14 @@ from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.redis_conf import CUMULATIVE_SETTINGS, MULTI_VALUE_SETTINGS, Directive, decode, parse
 from pycluster.runtime.secret_settings import SecretFileError, read_secret_option
 from pycluster.runtime.user_lines import USERS, add_user, each_line, user_line, user_name
-from pycluster.server.redis_values import nearest
+from pycluster.server.redis_values import nearest_supported_value
 
 log = logging.getLogger(__name__)
 
 INCLUDES_DEPTH_MAX = 16
 
 # The surrogates that ``surrogateescape`` produces for bytes that are not valid UTF-8.
-_NO_TEXT = re.compile("[\udc80-\udcff]")
+_UNDECODED_BYTE = re.compile("[\udc80-\udcff]")
 
 
 class UnreadableFileError(Exception):
@@ -67,18 +67,18 @@ class Configuration:
             if each.name == "include" and len(each.values) == 1:
                 self._include(each, depth)
             else:
-                self.follow(each)
+                self.apply_directive(each)
 
-    def follow(self, line: Directive) -> None:
+    def apply_directive(self, line: Directive) -> None:
         """Apply one directive other than ``include``. Raises ConfigFileError."""
-        if _NO_TEXT.search(line.line):
+        if _UNDECODED_BYTE.search(line.line):
             log.warning("configuration line %d is not valid UTF-8: its bytes are used unchanged", line.number)
-        if follow := _OTHERS.get(line.name):
-            follow(self, line)
+        if apply_directive := _DIRECTIVE_HANDLERS.get(line.name):
+            apply_directive(self, line)
         else:
             self._set(line)
 
-    def shown(self) -> dict[str, str]:
+    def as_config_get(self) -> dict[str, str]:
         """Return the settings as CONFIG GET reports them."""
         primary = {"replicaof": f"{self.primary[0]} {self.primary[1]}"} if self.primary else {}
         return self.settings | primary
@@ -86,7 +86,7 @@ class Configuration:
     def _include(self, line: Directive, depth: int) -> None:
         if depth == INCLUDES_DEPTH_MAX:
             raise line.error(f"includes are nested more than {INCLUDES_DEPTH_MAX} levels deep")
-        for path in _files(self.directory, line.values[0]):
+        for path in _expand_include(self.directory, line.values[0]):
             try:
                 text = decode(path.read_bytes(), file=path.name)
             except OSError as exc:
@@ -94,16 +94,16 @@ class Configuration:
             self.read(text, file=path.name, depth=depth + 1)
 
     def _set(self, line: Directive) -> None:
-        facts = facts_by_name().get(line.name)
-        if facts is None and len(line.values) == 1 and (found := self._from_file(line)):
+        setting_info = facts_by_name().get(line.name)
+        if setting_info is None and len(line.values) == 1 and (found := self._from_file(line)):
             # Treat it like an included file, so that CONFIG REWRITE does not copy the value into the main
             # file.
             line = Directive(line.number, line.line, found[0], (found[1],), file=line.values[0])
-            facts = facts_by_name()[line.name]
-        if facts is None:
+            setting_info = facts_by_name()[line.name]
+        if setting_info is None:
             raise line.error("Bad directive or wrong number of arguments")
-        name, given = facts["name"], " ".join(line.values)
-        value = nearest(name, given)
+        name, given = setting_info["name"], " ".join(line.values)
+        value = nearest_supported_value(name, given)
         if value != given:
             log.warning(
                 "configuration line %d: this value of %s is specific to Redis 8; using %r instead",
@@ -113,13 +113,13 @@ class Configuration:
             )
         elif len(line.values) != 1 and line.name not in MULTI_VALUE_SETTINGS:
             raise line.error("wrong number of arguments")
-        before = self.settings.get(name) if name in CUMULATIVE_SETTINGS else ""
+        previous = self.settings.get(name) if name in CUMULATIVE_SETTINGS else ""
         try:
             # Normalize to the engine's form, so that other code need not handle variants such as
             # `loglevel WARNING`.
             value = read_setting(name, to_engine_units(name, value))
-            if before and value:
-                value = read_setting(name, f"{before} {value}")
+            if previous and value:
+                value = read_setting(name, f"{previous} {value}")
             self.settings[name] = value
             if line.file:
                 self.included[name] = value
@@ -133,12 +133,12 @@ class Configuration:
             raise line.error(str(exc)) from exc
 
     def _change_directory(self, line: Directive) -> None:
-        directory = self.directory / _only_value(line)
+        directory = self.directory / _single_value(line)
         if not directory.is_dir():
             raise line.error(os.strerror(errno.ENOTDIR if directory.exists() else errno.ENOENT))
         self.directory = directory
 
-    def _follow(self, line: Directive) -> None:
+    def _set_primary(self, line: Directive) -> None:
         if len(line.values) != 2:
             raise line.error("wrong number of arguments")
         host, port = line.values
@@ -149,8 +149,8 @@ class Configuration:
         else:
             raise line.error("Invalid master port")
 
-    def _open_to_memcached(self, line: Directive) -> None:
-        port = _only_value(line)
+    def _set_memcached_port(self, line: Directive) -> None:
+        port = _single_value(line)
         if not port.isdecimal() or int(port) > PORT_MAX:
             raise line.error(f"argument must be between 0 and {PORT_MAX} inclusive")
         self.memcached_port = int(port)
@@ -169,8 +169,8 @@ class Configuration:
     def _add_user(self, line: Directive) -> None:
         if not line.values:
             raise line.error("Bad directive or wrong number of arguments")
-        new, before = user_line(line.values), self.settings.get(USERS, "")
-        if user_name(new) in map(user_name, each_line(before)):
+        new, previous = user_line(line.values), self.settings.get(USERS, "")
+        if user_name(new) in map(user_name, each_line(previous)):
             name = user_name(new)
             raise line.error(
                 f"Error in user declaration '{name}': Duplicate user found. A user can only be defined "
@@ -180,21 +180,21 @@ class Configuration:
             read_setting(USERS, new)
         except ValueError as exc:
             raise line.error(str(exc)) from exc
-        self.settings[USERS] = add_user(before, new)
+        self.settings[USERS] = add_user(previous, new)
 
     def _ignore(self, line: Directive) -> None:
-        _only_value(line)
+        _single_value(line)
 
-    def _pass_over(self, line: Directive) -> None:
-        _only_value(line)
+    def _ignore_with_warning(self, line: Directive) -> None:
+        _single_value(line)
         log.warning(
             "configuration line %d: ignoring %s, which is specific to Redis 8", line.number, line.name
         )
 
-    def _refuse_module(self, line: Directive) -> None:
+    def _reject_module(self, line: Directive) -> None:
         raise line.error("modules are not supported")
 
-    def _refuse_sentinel(self, line: Directive) -> None:
+    def _reject_sentinel(self, line: Directive) -> None:
         raise line.error("sentinel directive while not in sentinel mode")
 
 
@@ -215,31 +215,31 @@ _ONLY_IN_REDIS = (
 )
 """Settings in Redis 8.8's configuration files that Valkey does not have."""
 
-_OTHERS: dict[str, Callable[[Configuration, Directive], None]] = {
+_DIRECTIVE_HANDLERS: dict[str, Callable[[Configuration, Directive], None]] = {
     "dir": Configuration._change_directory,
     "list-max-ziplist-entries": Configuration._ignore,
     "list-max-ziplist-value": Configuration._ignore,
-    "loadmodule": Configuration._refuse_module,
+    "loadmodule": Configuration._reject_module,
     "lua-replicate-commands": Configuration._ignore,
-    "memcached-port": Configuration._open_to_memcached,
+    "memcached-port": Configuration._set_memcached_port,
     "rename-command": Configuration._rename,
-    "replicaof": Configuration._follow,
-    "sentinel": Configuration._refuse_sentinel,
-    "slaveof": Configuration._follow,
+    "replicaof": Configuration._set_primary,
+    "sentinel": Configuration._reject_sentinel,
+    "slaveof": Configuration._set_primary,
     "user": Configuration._add_user,
-} | dict.fromkeys(_ONLY_IN_REDIS, Configuration._pass_over)
+} | dict.fromkeys(_ONLY_IN_REDIS, Configuration._ignore_with_warning)
 """Handlers for directives that are not engine settings. Those passed to `_ignore` are obsolete, and Redis
 ignores them too.
 """
 
 
-def _only_value(line: Directive) -> str:
+def _single_value(line: Directive) -> str:
     if len(line.values) != 1:
         raise line.error("wrong number of arguments")
     return line.values[0]
 
 
-def _files(directory: Path, pattern: str) -> list[Path]:
+def _expand_include(directory: Path, pattern: str) -> list[Path]:
     """Return the files for an ``include``: the sorted matches of a glob pattern, or the single named file."""
     if not any(character in pattern for character in "*?["):
         return [directory / pattern]

@@ -1,18 +1,18 @@
 """Maps Redis 8-only values of supported settings to their closest supported equivalents."""
 
-_NEAREST = {
+_REPLACEMENTS = {
     ("repl-diskless-load", "flushdb"): "flush-before-load",
 }
 """Replacement values by (setting, value)."""
 
-_MEASURED = frozenset({"cpu", "net", "mem"})
+_SLOT_STATS = frozenset({"cpu", "net", "mem"})
 """The individual statistics that Redis 8 accepts in ``cluster-slot-stats-enabled``."""
 
-_EVENTS = str.maketrans("", "", "acoISTV")
+_STRIP_UNSUPPORTED_EVENTS = str.maketrans("", "", "acoISTV")
 """Strips unsupported ``notify-keyspace-events`` flags, such as those for array and overwrite events."""
 
 
-def nearest(name: str, value: str) -> str:
+def nearest_supported_value(name: str, value: str) -> str:
     """Return the closest supported value, which is `value` itself unless it is specific to Redis 8.
 
     Args:
@@ -20,9 +20,9 @@ def nearest(name: str, value: str) -> str:
         value: The value from the configuration file. An invalid value stays invalid.
     """
     match name:
-        case "cluster-slot-stats-enabled" if value and _MEASURED.issuperset(value.lower().split()):
+        case "cluster-slot-stats-enabled" if value and _SLOT_STATS.issuperset(value.lower().split()):
             return "yes"
         case "notify-keyspace-events":
-            return value.translate(_EVENTS)
+            return value.translate(_STRIP_UNSUPPORTED_EVENTS)
         case _:
-            return _NEAREST.get((name, value.lower()), value)
+            return _REPLACEMENTS.get((name, value.lower()), value)

@@ -32,7 +32,7 @@ class ConfigFile:
         self._default_directory = defaults["dir"]
         names = facts_by_name()
         given = {name: facts["default"] for name, facts in names.items()} | dict(defaults)
-        self._baseline = Baseline(given, given | {"dir": str(start.directory)} | start.shown())
+        self._baseline = Baseline(given, given | {"dir": str(start.directory)} | start.as_config_get())
 
     def record_startup_adjustments(self, actual: Mapping[str, str]) -> None:
         """Record the actual settings once the server is listening, since it adjusts some of them at
@@ -49,30 +49,30 @@ class ConfigFile:
         """
         old = self._path.read_bytes()
         names = {name: facts["name"] for name, facts in facts_by_name().items()}
-        said = Configuration(self._path.parent)
+        file_config = Configuration(self._path.parent)
         for each in parse(decode(old)):
             if each.name == "dir":
                 # Leave the ``dir`` line alone: clients cannot change it, and it may be a relative path.
                 current = {**current, "dir": self._default_directory}
             elif each.name in names:
-                said.follow(each)
-        in_file = said.shown()
+                file_config.apply_directive(each)
+        in_file = file_config.as_config_get()
         wanted = self._baseline.differences(current)
         changed = {name: value for name, value in wanted.items() if self._included.get(name) != value}
         # A setting that was reset to its default keeps its line, with the new value.
         changed |= {name: current[name] for name in map(names.__getitem__, in_file) if name in current}
         changed = {name: value for name, value in changed.items() if in_file.get(name) != value}
-        leads_again = changed.get("replicaof") == ""
-        if leads_again:
+        is_promoted = changed.get("replicaof") == ""
+        if is_promoted:
             del changed["replicaof"]
-        if changed or leads_again:
-            lines_wanted = {name: _in_units(name, value) for name, value in changed.items()}
-            new = rewrite(old, lines_wanted, removed={"replicaof"} if leads_again else (), names=names)
+        if changed or is_promoted:
+            new_values = {name: _with_size_unit(name, value) for name, value in changed.items()}
+            new = rewrite(old, new_values, removed={"replicaof"} if is_promoted else (), names=names)
             replace_file(self._path, new, mode=self._path.stat().st_mode & 0o777)
         return changed
 
 
-def _in_units(name: str, value: str) -> str:
+def _with_size_unit(name: str, value: str) -> str:
     """Format a byte count with a unit, such as ``300mb``. Return any other value unchanged."""
     for unit, size in UNITS.items():
         if value.isdecimal() and int(value) and int(value) % size == 0:

@@ -17,7 +17,7 @@ from pycluster.runtime.escaping import escape_text
 from pycluster.runtime.output import ignore_hangup
 from pycluster.runtime.redis_conf import ConfigFileError, decode, format_line
 from pycluster.runtime.secret_settings import pop_secrets_from_env
-from pycluster.server.arguments import Arguments, read_arguments
+from pycluster.server.arguments import Arguments, parse_arguments
 from pycluster.server.configuration import Configuration, UnreadableFileError
 from pycluster.server.rewriting import ConfigFile
 
@@ -32,7 +32,7 @@ DEFAULTS = {
     "protected-mode": "yes",
     "save": "3600 1 300 100 60 10000",
 }
-PID_FILE_OF_DAEMONS = "/var/run/redis.pid"
+DAEMON_PID_FILE = "/var/run/redis.pid"
 
 
 def start(args: Sequence[str]) -> NoReturn:
@@ -46,12 +46,12 @@ def start(args: Sequence[str]) -> NoReturn:
     # Until the server installs its own handler, SIGINT terminates the process immediately.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     try:
-        sys.exit(_run(read_arguments(args)))
+        sys.exit(_run(parse_arguments(args)))
     except ConfigFileError as exc:
-        _refuse(str(exc))
+        _exit_with_config_error(str(exc))
     except ListenError as exc:
-        what = "Failed opening Unix" if exc.port is None else "Could not create server TCP listening"
-        log.critical("%s socket %s: bind: %s", what, exc.address, exc.reason)
+        prefix = "Failed opening Unix" if exc.port is None else "Could not create server TCP listening"
+        log.critical("%s socket %s: bind: %s", prefix, exc.address, exc.reason)
     except (UnreadableFileError, EngineError) as exc:
         log.critical("%s", exc)
     sys.exit(STATUS_FAILED)
@@ -74,16 +74,16 @@ def _run(arguments: Arguments) -> int:
     os.chdir(configuration.directory)
     is_daemon = settings.get("daemonize") == "yes"
     if is_daemon:
-        settings.setdefault("pidfile", PID_FILE_OF_DAEMONS)
-    let_go = _start_logging(settings, is_daemon=is_daemon)
+        settings.setdefault("pidfile", DAEMON_PID_FILE)
+    detach = _start_logging(settings, is_daemon=is_daemon)
     logs.set_role(is_replica=configuration.primary is not None)
-    places = {
+    listeners = {
         "tcp": listens,
         "unix": bool(settings.get("unixsocket")),
         "tls": listens_for_tls,
         "memcached": bool(memcached_port),
     }
-    kinds = [kind for kind, is_there in places.items() if is_there]
+    kinds = [kind for kind, is_enabled in listeners.items() if is_enabled]
 
     def on_ready() -> None:
         for kind in kinds:
@@ -102,7 +102,7 @@ def _run(arguments: Arguments) -> int:
         renamed=configuration.renamed,
         config_file=str(file or ""),
         settings_file=None if file is None else ConfigFile(file, defaults, configuration),
-        on_listening=let_go,
+        on_listening=detach,
         on_ready=on_ready,
     )
     return 0 if run_standalone(spec) else STATUS_FAILED
@@ -146,7 +146,7 @@ def _start_logging(settings: dict[str, str], *, is_daemon: bool) -> Callable[[],
             file=Path(log_file) if log_file else None,
         )
     except OSError as exc:
-        _refuse(f"Can't open the log file: {exc.strerror}")
+        _exit_with_config_error(f"Can't open the log file: {exc.strerror}")
     if is_daemon:
         from pycluster.runtime.daemon import daemonize
 
@@ -154,7 +154,7 @@ def _start_logging(settings: dict[str, str], *, is_daemon: bool) -> Callable[[],
     return lambda: None
 
 
-def _refuse(reason: str) -> NoReturn:
+def _exit_with_config_error(reason: str) -> NoReturn:
     print(
         f"\n*** FATAL CONFIG FILE ERROR (Redis {REDIS_VERSION}) ***\n{escape_text(reason)}", file=sys.stderr
     )

@@ -8,7 +8,7 @@ import pytest
 from differential.server import oracle_binary
 
 from pycluster.runtime.redis_conf import ConfigFileError
-from pycluster.server.arguments import Arguments, read_arguments
+from pycluster.server.arguments import Arguments, parse_arguments
 from pycluster.server.configuration import Configuration
 from pycluster.server.start import read_configuration
 
@@ -17,7 +17,7 @@ def read(directory: Path, data: bytes, *words: str) -> Configuration:
     """The configuration of a file in a directory, and of options."""
     file = directory / "redis.conf"
     file.write_bytes(data)
-    return read_configuration(read_arguments([str(file), *words]))
+    return read_configuration(parse_arguments([str(file), *words]))
 
 
 @pytest.mark.parametrize(
@@ -36,7 +36,7 @@ def read(directory: Path, data: bytes, *words: str) -> Configuration:
     ],
 )
 def test_options_are_lines_of_a_configuration_file(words: list[str], arguments: Arguments) -> None:
-    assert read_arguments(words) == arguments
+    assert parse_arguments(words) == arguments
 
 
 def test_later_lines_and_options_count_and_saves_add_up(tmp_path: Path) -> None:
@@ -47,7 +47,7 @@ def test_later_lines_and_options_count_and_saves_add_up(tmp_path: Path) -> None:
     found = read(
         tmp_path, f"dir {tmp_path}\n".encode() + lines + b"dir data\n", "--maxmemory", "2mb", "--save 60 9"
     )
-    assert found.shown() == {
+    assert found.as_config_get() == {
         "hz": "30",
         "maxmemory": str(2 << 20),
         "save": "900 1 300 5 60 9",
@@ -70,7 +70,7 @@ def test_later_lines_and_options_count_and_saves_add_up(tmp_path: Path) -> None:
     ],
 )
 def test_a_file_that_an_editor_has_saved_in_its_own_way_reads_the_same(tmp_path: Path, data: bytes) -> None:
-    assert read(tmp_path, data).shown() == {"hz": "20", "requirepass": "é"}
+    assert read(tmp_path, data).as_config_get() == {"hz": "20", "requirepass": "é"}
 
 
 @pytest.mark.parametrize(
@@ -87,8 +87,8 @@ def test_a_file_that_an_editor_has_saved_in_its_own_way_reads_the_same(tmp_path:
     ],
 )
 def test_values_are_read_however_they_are_typed(words: list[str], shown: dict[str, str]) -> None:
-    configuration = read_configuration(read_arguments(words))
-    assert configuration.shown() == shown
+    configuration = read_configuration(parse_arguments(words))
+    assert configuration.as_config_get() == shown
     assert configuration.settings.items() <= shown.items()
 
 
@@ -120,7 +120,7 @@ def test_bytes_that_are_no_text_are_kept_and_named(tmp_path: Path, caplog: pytes
 def test_settings_that_only_redis_8_has_are_named_and_passed_over(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    assert read(tmp_path, b"hz 20\narray-slice-size 4096\n").shown() == {"hz": "20"}
+    assert read(tmp_path, b"hz 20\narray-slice-size 4096\n").as_config_get() == {"hz": "20"}
     assert caplog.messages == [
         "configuration line 2: only Redis 8 has array-slice-size, which changes nothing here"
     ]
