@@ -8,7 +8,7 @@ import hiredis
 
 from pycluster.supervisor.links.node_login import log_in_blocking
 from pycluster.supervisor.links.probe import RECEIVE_BYTES, Target
-from pycluster.supervisor.report.node_replies import pack_words
+from pycluster.supervisor.report.node_replies import pack_command
 
 REPLY_BYTES_MAX = 64 * 1024
 
@@ -69,7 +69,7 @@ class RespConnection(Connection):
         """
         reader = hiredis.Reader(encoding="utf-8", errors="replace")
         replies: list[object] = []
-        with self._exchange(b"".join(map(pack_words, commands))) as chunks:
+        with self._exchange(b"".join(map(pack_command, commands))) as chunks:
             while len(replies) < len(commands):
                 reader.feed(next(chunks))
                 while (reply := reader.gets()) is not False:

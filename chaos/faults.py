@@ -76,7 +76,7 @@ class ProcessFaults(Timeline):
 
     def kill_bus(self) -> str:
         """Kill the bus. The nodes keep serving without it."""
-        bus = adoption.living_bus(self._directory)
+        bus = adoption.running_bus(self._directory)
         if bus is None:
             return "there is no bus to kill"
         bus.send_signal(signal.SIGKILL)

@@ -22,7 +22,7 @@ from pycluster.files.state_format import to_persistent_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
 from pycluster.supervisor.links import control
-from pycluster.supervisor.processes.tied import last_complaint, start_tied
+from pycluster.supervisor.processes.tied import last_error_line, start_with_lifeline
 from pycluster.supervisor.report.report import SERVING
 
 PORT, BUS_PORT = 7000, 17000
@@ -74,7 +74,7 @@ class Host:
         """
         address_options = ("--bind", self.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
         with self.machine.entered():
-            self._supervisor, self._lifeline = start_tied(
+            self._supervisor, self._lifeline = start_with_lifeline(
                 lambda lifeline: [
                     *self._module_args("up"),
                     *address_options,
@@ -90,7 +90,7 @@ class Host:
         try:
             # The supervisor writes a line once all nodes serve. EOF means that it has exited.
             if not self._lifeline.recv(1):
-                raise StartError(f"host {self.name}: {last_complaint(self._supervisor)}")
+                raise StartError(f"host {self.name}: {last_error_line(self._supervisor)}")
         except TimeoutError as exc:
             raise StartError(f"host {self.name} did not start serving within {START_TIMEOUT_S} s") from exc
 
@@ -211,7 +211,7 @@ class HostCluster:
             StartError: The rebalance failed or timed out.
         """
         rebalance = self.hosts[0].command("rebalance")
-        problem = last_complaint(rebalance)
+        problem = last_error_line(rebalance)
         if rebalance.returncode:
             raise StartError(problem)
         for _ in poll_until_timeout(START_TIMEOUT_S):

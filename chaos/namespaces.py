@@ -21,7 +21,7 @@ import psutil
 
 from pycluster.chaos.slow_link import SlowLink
 from pycluster.runtime.processes import ProcessIdentity
-from pycluster.supervisor.processes.process import wait_ended
+from pycluster.supervisor.processes.process import wait_for_exit
 
 T = TypeVar("T")
 
@@ -80,7 +80,7 @@ class Machine:
         while processes := self.processes():
             for process in processes:
                 process.send_signal(signal.SIGKILL)
-            wait_ended(processes, timeout_ms=EXIT_TIMEOUT_MS)
+            wait_for_exit(processes, timeout_ms=EXIT_TIMEOUT_MS)
 
     def _contains(self, pid: int) -> bool:
         return os.path.samestat(Path(f"/proc/{pid}/ns/net").stat(), os.fstat(self.namespace))

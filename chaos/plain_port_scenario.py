@@ -31,7 +31,7 @@ def increment_via(host: Host, previous: int) -> int:
     begin = time.monotonic()
     while time.monotonic() - begin < RECOVERY_TIMEOUT_S:
         try:
-            [reply] = execute(Target.of(host.name, PLAIN_PORT), [("INCR", KEY)])
+            [reply] = execute(Target.from_bind(host.name, PLAIN_PORT), [("INCR", KEY)])
         except OSError:
             continue
         if isinstance(reply, int):

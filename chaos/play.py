@@ -27,7 +27,7 @@ from pycluster.chaos.workload import connector
 from pycluster.client import Cluster
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.links.probe import Target, client_settings_of
+from pycluster.supervisor.links.probe import Target, client_options
 
 ContextT = TypeVar("ContextT", bound=ProbeContext)
 
@@ -55,8 +55,8 @@ def run_on_one_host(
     directory, config = open_cluster(path)
     if not config.replicas:
         raise InputError("this cluster has no replicas, so it cannot fail over")
-    host = Target.of(config.host, config.port).host
-    connect = connector([(host, node.port) for node in config.sharded_nodes], **client_settings_of(config))
+    host = Target.from_bind(config.host, config.port).host
+    connect = connector([(host, node.port) for node in config.sharded_nodes], **client_options(config))
     plan = attrs.evolve(plan, acknowledged=config.settings.get("consistency") == "acknowledged")
     plan = _for_consistency(plan, scenario)
     faults = ProcessFaults(directory, config, connect, plan.seed, on_event)

@@ -177,7 +177,7 @@ def supervisor_killed(context: ScenarioContext) -> None:
         raise SkippedError(
             "writes need every replica, and without a supervisor a killed node is not restarted"
         )
-    supervisor = adoption.living_supervisor(context.directory)
+    supervisor = adoption.running_supervisor(context.directory)
     victim = context.primaries()[0]
     if supervisor is None or not supervisor.send_signal(signal.SIGKILL):
         raise SkippedError("there is no supervisor")

@@ -83,9 +83,9 @@ class Topology:
         cluster_map = self.cluster_map
         member = cluster_map.members_by_id[node_id]
         if config := self._configs.get(member.host_id):
-            target = attrs.evolve(Target.of(config.host, member.port), secret=config.secret)
+            target = attrs.evolve(Target.from_bind(config.host, member.port), secret=config.secret)
         else:
-            target = Target.anywhere(next(iter(self._configs.values())), member.host, member.port)
+            target = Target.for_node(next(iter(self._configs.values())), member.host, member.port)
         plain_port = cluster_map.shards_by_id[member.shard_id].plain_port
         return Endpoint(PortKind.PLAIN if plain_port else PortKind.CLUSTER, target, plain_port)
 
@@ -110,10 +110,10 @@ class Topology:
     def _shared_ports(self, host_id: str) -> list[Endpoint]:
         config = self._configs[host_id]
         endpoints = [
-            Endpoint(PortKind.PLAIN, Target.anywhere(config, config.host, port), port)
+            Endpoint(PortKind.PLAIN, Target.for_node(config, config.host, port), port)
             for port in config.open_plain_ports
         ]
-        for each in config.open_to_memcached:
-            target = Target.anywhere(config, config.host, each.port)
+        for each in config.open_memcached_ports:
+            target = Target.for_node(config, config.host, each.port)
             endpoints.append(Endpoint(PortKind.MEMCACHED, target, each.plain_port, each.database))
         return endpoints

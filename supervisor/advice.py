@@ -23,52 +23,56 @@ def program() -> str:
     return shlex.quote(os.environ.get("PYCLUSTER_PROGRAM", "pycluster"))
 
 
-def command_words(command: str, path: Path) -> str:
+def format_command(command: str, path: Path) -> str:
     """Return the shell command that runs `command` on the cluster in `path` from the current directory."""
-    place = (
+    dir_option = (
         "" if path.absolute() == Path(DIRECTORY_DEFAULT).absolute() else f" --dir {shlex.quote(str(path))}"
     )
-    return f"{program()} {command}{place}"
+    return f"{program()} {command}{dir_option}"
 
 
 def plain_url(host: str, plain_port: int, *, tls: bool = False) -> str:
     """Return the URL of a plain port, for clients without cluster support."""
-    return f"redis{'s' if tls else ''}://{shown_host(host)}:{plain_port}/0"
+    return f"redis{'s' if tls else ''}://{url_host(host)}:{plain_port}/0"
 
 
-def memcached_address(host: str, place: "MemcachedPort") -> str:
+def memcached_address(host: str, memcached_port: "MemcachedPort") -> str:
     """Describe the address of a memcached port and, if it shares a plain port's data, the database."""
-    where = "" if place.is_own else f" (database {place.database} of port {place.plain_port})"
-    return f"memcached {shown_host(host)}:{place.port}{where}"
+    detail = (
+        ""
+        if memcached_port.has_own_shard
+        else f" (database {memcached_port.database} of port {memcached_port.plain_port})"
+    )
+    return f"memcached {url_host(host)}:{memcached_port.port}{detail}"
 
 
-def shown_host(host: str) -> str:
+def url_host(host: str) -> str:
     """Return the URL host that a local client uses to reach a server bound to `host`."""
     host = {"0.0.0.0": "127.0.0.1", "*": "127.0.0.1", "::": "::1"}.get(host, host)
     return f"[{host}]" if ":" in host else host
 
 
-def advice_to_save(path: Path) -> str:
+def save_points_hint(path: Path) -> str:
     """Explain how to enable snapshots in a cluster that was created without save points."""
     return (
         "this cluster was created without save points; enable them with "
-        f'`{command_words("up", path)} --save "{SAVE_POINTS_DEFAULT}"`'
+        f'`{format_command("up", path)} --save "{SAVE_POINTS_DEFAULT}"`'
     )
 
 
-def notes_on_writes(config: "ClusterConfig", replicas: int) -> list[str]:
+def ack_warnings(config: "ClusterConfig", replicas: int) -> list[str]:
     """Warn if acknowledged writes need all of a primary's `replicas`, or more than it has."""
     if config.settings.get("consistency") != "acknowledged":
         return []
-    wanted = int(config.settings.get("ack-replicas", "1"))
-    if replicas > wanted:
+    required = int(config.settings.get("ack-replicas", "1"))
+    if replicas > required:
         return []
-    if replicas < wanted:
+    if replicas < required:
         # Possible only in a multi-host cluster.
-        missing = "a replica" if wanted == 1 else f"{wanted} replicas"
+        missing = "a replica" if required == 1 else f"{required} replicas"
         return [f"each write must be acknowledged by {missing}: writes fail with NOACK until more hosts join"]
-    which = "the only replica" if wanted == 1 else f"all {wanted} replicas"
+    subject = "the only replica" if required == 1 else f"all {required} replicas"
     return [
-        f"each write must be acknowledged by {which}: writes fail with NOACK while a replica is "
+        f"each write must be acknowledged by {subject}: writes fail with NOACK while a replica is "
         "down. To avoid this, add a replica to each primary with `add-node --replica-of PORT`"
     ]

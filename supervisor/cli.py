@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
 STATUS_FAILED = 1
-STATUS_WRONG_INPUT = 2
+STATUS_INVALID_INPUT = 2
 STATUS_INTERRUPTED = 130
 
 # Maps each command name to its module and function. A new command also needs an entry in `COMMAND_GROUPS`.
@@ -73,7 +73,7 @@ COMMAND_GROUPS = {
 }
 
 # Hints for users who type the name that another tool uses for one of our commands.
-MEANT = {
+COMMAND_HINTS = {
     **dict.fromkeys(
         ("start", "run", "create", "serve"),
         "use `up` to start a cluster, or `node` to start a standalone node",
@@ -100,8 +100,8 @@ class LazyGroup(click.Group):
         if cmd_name not in COMMANDS:
             if ctx.resilient_parsing:
                 return None
-            if cmd_name in MEANT:
-                raise click.UsageError(f"unknown command {cmd_name!r}: {MEANT[cmd_name]}")
+            if cmd_name in COMMAND_HINTS:
+                raise click.UsageError(f"unknown command {cmd_name!r}: {COMMAND_HINTS[cmd_name]}")
             hint = suggest(cmd_name, [*COMMANDS, "--help"]) or f"; the commands are {', '.join(COMMANDS)}"
             raise click.UsageError(f"unknown command {cmd_name!r}{hint}")
         module, attribute = COMMANDS[cmd_name]
@@ -113,7 +113,7 @@ class LazyGroup(click.Group):
         """Write the command list of the help page."""
         # Padding aligns the summaries across sections.
         width = max(map(len, COMMANDS))
-        rows = {name: (name.ljust(width), summary_of(_described(name))) for name in COMMANDS}
+        rows = {name: (name.ljust(width), summary_of(_help_stub(name))) for name in COMMANDS}
         write_groups(formatter, rows, COMMAND_GROUPS, other_title="Other commands")
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
@@ -121,21 +121,21 @@ class LazyGroup(click.Group):
         from click.shell_completion import CompletionItem
 
         found = [name for name in COMMANDS if name.startswith(incomplete)]
-        items = [CompletionItem(name, help=_described(name).get_short_help_str()) for name in found]
+        items = [CompletionItem(name, help=_help_stub(name).get_short_help_str()) for name in found]
         return [*items, *click.Command.shell_complete(self, ctx, incomplete)]
 
     def make_context(self, *args: Any, **kwargs: Any) -> click.Context:
         """Parse the command line. `--help` is printed during this step."""
-        with _reader_may_leave():
+        with _exit_on_broken_pipe():
             return super().make_context(*args, **kwargs)
 
     def invoke(self, ctx: click.Context) -> object:
         """Run the selected command."""
-        with _reader_may_leave():
+        with _exit_on_broken_pipe():
             return super().invoke(ctx)
 
 
-def _described(name: str) -> click.Command:
+def _help_stub(name: str) -> click.Command:
     """Return a stub command with the help text parsed from its source, as importing all commands takes a
     second.
     """
@@ -150,7 +150,7 @@ def _described(name: str) -> click.Command:
 
 
 @contextlib.contextmanager
-def _reader_may_leave() -> Iterator[None]:
+def _exit_on_broken_pipe() -> Iterator[None]:
     """Exit with status 0 if the output pipe is closed early, for example by `head` or `less`."""
     try:
         yield
@@ -199,30 +199,30 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
             args=arguments, prog_name=program(), complete_var=COMPLETE_VARIABLE, standalone_mode=False
         )
     except (click.UsageError, InputError, SecretFileError) as exc:
-        _complain(exc.format_message() if isinstance(exc, click.UsageError) else str(exc))
-        sys.exit(STATUS_WRONG_INPUT)
+        _print_error(exc.format_message() if isinstance(exc, click.UsageError) else str(exc))
+        sys.exit(STATUS_INVALID_INPUT)
     except (click.ClickException, SupervisorError) as exc:
-        _complain(exc.format_message() if isinstance(exc, click.ClickException) else str(exc))
+        _print_error(exc.format_message() if isinstance(exc, click.ClickException) else str(exc))
         sys.exit(STATUS_FAILED)
     except (click.Abort, KeyboardInterrupt):
         sys.exit(STATUS_INTERRUPTED)
     except OSError as exc:
         # Typically a full or read-only disk, or a process or descriptor limit. A traceback would not help.
-        _complain(f"{exc.filename}: {exc.strerror}" if exc.filename else str(exc))
+        _print_error(f"{exc.filename}: {exc.strerror}" if exc.filename else str(exc))
         sys.exit(STATUS_FAILED)
     sys.exit(result if isinstance(result, int) else 0)
 
 
 def _open_missing_streams() -> None:
     """Point closed standard streams (`>&-`) at `/dev/null`, so that no other file gets their descriptors."""
-    for number, name, mode in ((0, "stdin", "r"), (1, "stdout", "w"), (2, "stderr", "w")):
+    for fd, name, mode in ((0, "stdin", "r"), (1, "stdout", "w"), (2, "stderr", "w")):
         if getattr(sys, name) is None:
             null = os.open(os.devnull, os.O_RDWR)
-            if null != number:
-                os.dup2(null, number)
+            if null != fd:
+                os.dup2(null, fd)
                 os.close(null)
-            setattr(sys, name, os.fdopen(number, mode, closefd=False))
+            setattr(sys, name, os.fdopen(fd, mode, closefd=False))
 
 
-def _complain(message: str) -> None:
+def _print_error(message: str) -> None:
     print("pycluster:", " ".join(message.split()), file=sys.stderr)

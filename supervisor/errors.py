@@ -5,11 +5,11 @@ import errno
 NOTHING_CHANGED = ". Nothing has changed"
 """Ends the message of a cluster-wide change that was rejected before any host applied it."""
 
-_WRONG_NAMES = frozenset(
+_INVALID_PATH_ERRNOS = frozenset(
     {errno.ENOENT, errno.ENOTDIR, errno.EISDIR, errno.EEXIST, errno.ENAMETOOLONG, errno.ELOOP}
 )
 """Error numbers that indicate an invalid path."""
-_EXHAUSTED = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+_RESOURCE_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 
 
 class SupervisorError(Exception):
@@ -42,12 +42,12 @@ def file_error(doing: str, error: OSError) -> SupervisorError:
     An invalid path becomes an `InputError`. A full or read-only disk, a permission error or too many open
     files become a `SupervisorError`.
     """
-    kind = InputError if error.errno in _WRONG_NAMES else SupervisorError
-    return kind(f"{doing}: {error.strerror or error}")
+    error_class = InputError if error.errno in _INVALID_PATH_ERRNOS else SupervisorError
+    return error_class(f"{doing}: {error.strerror or error}")
 
 
 def port_error(problem: str, number: int | None) -> SupervisorError:
     """Build the error for a failed bind: an `InputError`, unless errno `number` indicates resource
     exhaustion.
     """
-    return (SupervisorError if number in _EXHAUSTED else InputError)(problem)
+    return (SupervisorError if number in _RESOURCE_ERRNOS else InputError)(problem)

@@ -17,17 +17,17 @@ LINE_INTERVAL_MS = 5_000
 class Progress:
     """A context manager that prints a progress line every few seconds."""
 
-    def __init__(self, what: str) -> None:
-        """`what` names the activity, such as `moving`."""
-        self._what = what
-        self._said_ms = clock.monotonic_ms()
+    def __init__(self, label: str) -> None:
+        """`label` names the activity, such as `moving`."""
+        self._label = label
+        self._printed_ms = clock.monotonic_ms()
 
     def show(self, done: int, total: int, text: str) -> None:
         """Report that `done` of `total` units are complete. `text` names the unit and may add details."""
         now_ms = clock.monotonic_ms()
-        if now_ms - self._said_ms >= LINE_INTERVAL_MS:
-            self._said_ms = now_ms
-            click.echo(f"{self._what}: {done} of {total} {text}", err=True)
+        if now_ms - self._printed_ms >= LINE_INTERVAL_MS:
+            self._printed_ms = now_ms
+            click.echo(f"{self._label}: {done} of {total} {text}", err=True)
 
     def __enter__(self) -> Self:
         return self
@@ -41,8 +41,8 @@ class Progress:
 class BarProgress(Progress):
     """A bar that is redrawn in place, and disappears at the end."""
 
-    def __init__(self, what: str) -> None:
-        super().__init__(what)
+    def __init__(self, label: str) -> None:
+        super().__init__(label)
         from rich.progress import BarColumn, TextColumn
         from rich.progress import Progress as RichProgress
 
@@ -57,7 +57,7 @@ class BarProgress(Progress):
             auto_refresh=False,
             transient=True,
         )
-        self._task = self._bar.add_task(what, total=None, figures="")
+        self._task = self._bar.add_task(label, total=None, figures="")
 
     def show(self, done: int, total: int, text: str) -> None:
         """Update and redraw the bar."""
@@ -75,6 +75,6 @@ class BarProgress(Progress):
         self._bar.stop()
 
 
-def make_progress(what: str) -> Progress:
+def make_progress(label: str) -> Progress:
     """Return a progress bar if standard error is a terminal, and line-based progress otherwise."""
-    return BarProgress(what) if sys.stderr.isatty() else Progress(what)
+    return BarProgress(label) if sys.stderr.isatty() else Progress(label)

@@ -12,8 +12,8 @@ from pycluster.bus.requests.host_restart import RestartRecord
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.links.control import supervisor_needed
-from pycluster.supervisor.renewal.renewal import renew_host
+from pycluster.supervisor.links.control import require_supervisor
+from pycluster.supervisor.renewal.renewal import rolling_restart_host
 
 
 def main(path: Path) -> None:
@@ -22,8 +22,8 @@ def main(path: Path) -> None:
     assert identity is not None, "a running process has a start time"
     record = RestartRecord(path, identity)
     try:
-        with supervisor_needed(path, "this host cannot be restarted"):
-            renew_host(*open_cluster(path), record.add_line, record.add_line)
+        with require_supervisor(path, "this host cannot be restarted"):
+            rolling_restart_host(*open_cluster(path), record.add_line, record.add_line)
     except (SupervisorError, OSError) as exc:
         record.finish(str(exc))
     else:

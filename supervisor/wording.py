@@ -7,32 +7,32 @@ from difflib import get_close_matches
 NAMES_SHOWN_MAX = 8
 
 
-def few(names: Sequence[str]) -> str:
+def join_truncated(names: Sequence[str]) -> str:
     """Join names with commas, truncating a long list with an ellipsis."""
     return ", ".join(names[:NAMES_SHOWN_MAX]) + (", ..." if len(names) > NAMES_SHOWN_MAX else "")
 
 
-def listed(names: Sequence[str]) -> str:
+def join_with_and(names: Sequence[str]) -> str:
     """Join names for use in a sentence, such as `7006 and 7007`. A long list is truncated."""
     if len(names) > NAMES_SHOWN_MAX or len(names) < 2:
-        return few(names)
+        return join_truncated(names)
     return f"{', '.join(names[:-1])} and {names[-1]}"
 
 
-def counted(count: int, noun: str) -> str:
+def pluralize(count: int, noun: str) -> str:
     """Format a count with its noun: `1 key`, `2 keys`."""
     return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
-def by_reason(problems: Iterable[tuple[str, str]], between: str) -> list[str]:
+def group_by_problem(problems: Iterable[tuple[str, str]], separator: str) -> list[str]:
     """Format `(name, problem)` pairs with one line per distinct problem."""
     names: dict[str, list[str]] = {}
     for name, problem in problems:
         names.setdefault(problem, []).append(name)
-    return [f"{few(each)}{between}{problem}" for problem, each in names.items()]
+    return [f"{join_truncated(each)}{separator}{problem}" for problem, each in names.items()]
 
 
 def suggest(typed: str, known: Iterable[str], prefix: str = "") -> str:
     """Return the message suffix `; did you mean NAME?`, or an empty string if there is no close match."""
-    near = get_close_matches(typed.lower(), list(known), n=1, cutoff=0.8)
-    return f"; did you mean {prefix}{near[0]}?" if near else ""
+    matches = get_close_matches(typed.lower(), list(known), n=1, cutoff=0.8)
+    return f"; did you mean {prefix}{matches[0]}?" if matches else ""

@@ -14,7 +14,7 @@ from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.commands.quantities import Seconds
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.wording import counted
+from pycluster.supervisor.wording import pluralize
 from pycluster.transfer.ends import End, end_of_cluster, end_of_url, why_unreachable
 from pycluster.transfer.options import OnePlaceCommand
 
@@ -143,7 +143,7 @@ def _import_plain(
     if target is not None:
         raise InputError("--plain-port cannot be used with --to: it refers to the cluster in --dir")
     _directory, config = open_cluster(path)
-    plain_ports = [port for port in config.plain_ports if port not in config.caches_of_memcached]
+    plain_ports = [port for port in config.plain_ports if port not in config.memcached_only_ports]
     if plain_port not in plain_ports:
         ports = ", ".join(map(str, plain_ports)) or "none"
         raise InputError(f"the cluster has no plain port {plain_port}; it has {ports}")
@@ -153,7 +153,7 @@ def _import_plain(
         raise InputError(str(exc)) from exc
     if settings.get("ssl"):
         raise InputError("--plain-port does not support a TLS source: enable a plaintext port on the source")
-    there = Target.of(config.host, plain_port)
+    there = Target.from_bind(config.host, plain_port)
     login = tuple(settings[name] for name in ("username", "password") if settings.get(name))
     plan = PlainPlan(
         replace=replace, cut_over=cut_over, pause_ms=pause_ms, follow=_wait_for_interrupt if follow else None
@@ -210,9 +210,9 @@ async def _run(ends: tuple[End, End], plan: Any) -> None:
     finally:
         progress.close()
     print(
-        f"both sides are equal: {counted(proof.keys, 'key')}, "
-        f"{counted(proof.compared_values, 'value')} compared"
-        + (f", {counted(proof.recopied_keys, 'key')} copied again" if proof.recopied_keys else "")
+        f"both sides are equal: {pluralize(proof.keys, 'key')}, "
+        f"{pluralize(proof.compared_values, 'value')} compared"
+        + (f", {pluralize(proof.recopied_keys, 'key')} copied again" if proof.recopied_keys else "")
     )
     if plan.cut_over:
         print("writes on the source stay paused until --pause expires: switch its clients to the cluster now")

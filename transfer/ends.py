@@ -58,10 +58,10 @@ def end_of_cluster(path: Path) -> End:
     cluster.
     """
     _directory, config = open_cluster(path)
-    from pycluster.supervisor.links.probe import Target, client_settings_of
+    from pycluster.supervisor.links.probe import Target, client_options
 
-    targets = [Target.of(config.host, plan.port) for plan in config.sharded_nodes]
-    return [(target.host, target.port) for target in targets], client_settings_of(config)
+    targets = [Target.from_bind(config.host, plan.port) for plan in config.sharded_nodes]
+    return [(target.host, target.port) for target in targets], client_options(config)
 
 
 def ends_by_port(path: Path) -> dict[int, End]:
@@ -75,8 +75,10 @@ def ends_by_port(path: Path) -> dict[int, End]:
     ends: dict[int, End] = {0: (seeds, settings)} if seeds else {}
     for port in config.plain_ports:
         # A memcached-only port does not speak RESP, so connect to the primary's own port.
-        is_memcached = port in config.caches_of_memcached
-        target = Target.of(*(_primary_address(directory, port) if is_memcached else (config.host, port)))
+        is_memcached = port in config.memcached_only_ports
+        target = Target.from_bind(
+            *(_primary_address(directory, port) if is_memcached else (config.host, port))
+        )
         ends[port] = ([(target.host, target.port)], settings)
     return ends
 
@@ -88,7 +90,7 @@ def ends_of_all_hosts(path: Path) -> dict[int, End]:
         StaleError: this host has no lease, so its cluster map may lack shards.
     """
     from pycluster.supervisor.directory.state import has_other_hosts, load_cluster_map
-    from pycluster.supervisor.links.probe import Target, client_settings_of
+    from pycluster.supervisor.links.probe import Target, client_options
 
     directory, config = open_cluster(path)
     if not has_other_hosts(directory):
@@ -99,18 +101,18 @@ def ends_of_all_hosts(path: Path) -> dict[int, End]:
         shard.plain_port for shard in load_cluster_map(directory).shards if shard.plain_port or shard.slots
     }
     for port in ports - ends.keys():
-        target = Target.of(*_primary_address(directory, port))
-        ends[port] = ([(target.host, target.port)], client_settings_of(config))
+        target = Target.from_bind(*_primary_address(directory, port))
+        ends[port] = ([(target.host, target.port)], client_options(config))
     return dict(sorted(ends.items()))
 
 
 def _wait_for_lease(directory: "ClusterDirectory") -> None:
-    from pycluster.supervisor.look.host_notes import others_needed
+    from pycluster.supervisor.look.host_notes import lease_problem
     from pycluster.transfer.errors import StaleError
     from pycluster.transfer.freshness import PATIENCE_MS, RETRY_S
 
     deadline_ms = clock.monotonic_ms() + PATIENCE_MS
-    while reason := others_needed(directory):
+    while reason := lease_problem(directory):
         if clock.monotonic_ms() >= deadline_ms:
             raise StaleError("this host", f"it has no lease. {reason}")
         time.sleep(RETRY_S)

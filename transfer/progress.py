@@ -7,7 +7,7 @@ from typing import Any
 import attrs
 
 from pycluster.runtime import clock
-from pycluster.supervisor.wording import counted
+from pycluster.supervisor.wording import pluralize
 
 LINE_INTERVAL_MS = 5_000
 
@@ -122,11 +122,11 @@ def make_progress() -> Progress:
 
 def describe(state: State, bytes_per_s: float) -> str:
     """Format the progress as one line."""
-    dirty = f", {counted(state.dirty_keys, 'key')} copied again" if state.dirty_keys else ""
+    dirty = f", {pluralize(state.dirty_keys, 'key')} copied again" if state.dirty_keys else ""
     if state.copying:
-        return f"{state.keys} of {counted(state.keys_total, 'key')}, {_shown_rate(bytes_per_s)}{dirty}"
-    behind = f"{counted(state.commands, 'change')}, {counted(state.lag_bytes, 'byte')} behind"
-    return f"{counted(state.keys, 'key')}, {state.compared} compared, {behind}{dirty}"
+        return f"{state.keys} of {pluralize(state.keys_total, 'key')}, {_shown_rate(bytes_per_s)}{dirty}"
+    behind = f"{pluralize(state.commands, 'change')}, {pluralize(state.lag_bytes, 'byte')} behind"
+    return f"{pluralize(state.keys, 'key')}, {state.compared} compared, {behind}{dirty}"
 
 
 def _shown_rate(bytes_per_s: float) -> str:

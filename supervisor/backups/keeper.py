@@ -11,21 +11,21 @@ import trio
 from pycluster.runtime import clock
 from pycluster.runtime.text import split_lines
 from pycluster.supervisor.backups.folders import ForeignFolderError, LockedFolder, is_own_folder
-from pycluster.supervisor.backups.schedule import PARTIAL_SUFFIX, Schedule, name_of, times_of
+from pycluster.supervisor.backups.schedule import PARTIAL_SUFFIX, Schedule, backup_name, list_backups
 from pycluster.supervisor.errors import InputError
 
 log = logging.getLogger(__name__)
 
 RETRY_S = 600
 """Delay before a failed backup is retried, unless the backup interval is shorter."""
-LOOK_S_MAX = 60
+CHECK_INTERVAL_S_MAX = 60
 """Longest single sleep, because the wall clock can be changed and the machine can be suspended."""
 
-Take = Callable[[Path], Awaitable[str]]
+BackupFunction = Callable[[Path], Awaitable[str]]
 """Writes a backup to a folder. Returns an error message, or an empty string on success."""
 
 
-class BackupKeeper:
+class BackupScheduler:
     """Runs the scheduled backups of one cluster.
 
     The next due time is derived from the existing backups, so a backup that was missed while no supervisor
@@ -34,79 +34,81 @@ class BackupKeeper:
     Args:
         directory: The cluster directory.
         cluster_id: Returns the current cluster id, which changes when this host joins another cluster.
-        take: Writes one backup.
+        take_backup: Writes one backup.
     """
 
-    def __init__(self, directory: Path, cluster_id: Callable[[], str], take: Take | None = None) -> None:
+    def __init__(
+        self, directory: Path, cluster_id: Callable[[], str], take_backup: BackupFunction | None = None
+    ) -> None:
         self._directory = directory
         self._cluster_id = cluster_id
-        self._take = take or self._run_command
+        self._take_backup = take_backup or self._run_command
         self._changed = trio.Event()
-        self._is_wished = False
+        self._retry_now = False
 
-    def change(self, schedule: Schedule) -> None:
+    def set_schedule(self, schedule: Schedule) -> None:
         """Store a new schedule, and retry a failed backup immediately. Raises `OSError`."""
         schedule.store(self._directory)
-        self._is_wished = True
+        self._retry_now = True
         self._changed.set()
 
     async def run(self) -> None:
         """Take backups when they are due, until cancelled."""
         while True:
             self._changed = trio.Event()
-            delay_s: float = LOOK_S_MAX
+            delay_s: float = CHECK_INTERVAL_S_MAX
             try:
-                delay_s = await self._look()
+                delay_s = await self._run_if_due()
             except (InputError, OSError) as exc:
                 log.error("cannot run scheduled backups: %s", exc)
-            with trio.move_on_after(min(delay_s, LOOK_S_MAX)):
+            with trio.move_on_after(min(delay_s, CHECK_INTERVAL_S_MAX)):
                 await self._changed.wait()
 
-    async def _look(self) -> float:
+    async def _run_if_due(self) -> float:
         """Take a backup if one is due. Return the seconds until the next check."""
         schedule = Schedule.load(self._directory)
         if not schedule.folder:
-            return LOOK_S_MAX
+            return CHECK_INTERVAL_S_MAX
         folder, cluster_id = Path(schedule.folder), self._cluster_id()
-        is_wished, self._is_wished = self._is_wished, False
+        retry_now, self._retry_now = self._retry_now, False
         due_ms = max(_own_backups(folder, cluster_id).values(), default=0) + schedule.every_s * 1_000
-        if schedule.failures and not is_wished:
+        if schedule.failures and not retry_now:
             due_ms = max(due_ms, schedule.failures[-1].unix_ms + min(schedule.every_s, RETRY_S) * 1_000)
         if (delay_s := (due_ms - clock.unix_ms()) / 1_000) > 0:
             return delay_s
-        if not await trio.to_thread.run_sync(_remove_remains, folder, cluster_id):
+        if not await trio.to_thread.run_sync(_remove_partial_backups, folder, cluster_id):
             # A backup is in progress: it was started by a supervisor that has since died, or by another host.
-            return LOOK_S_MAX
-        place = folder / name_of(cluster_id, clock.unix_ms())
-        if problem := await self._take(place):
+            return CHECK_INTERVAL_S_MAX
+        destination = folder / backup_name(cluster_id, clock.unix_ms())
+        if problem := await self._take_backup(destination):
             log.error("backup failed: %s", problem)
             Schedule.load(self._directory).with_failure(problem).store(self._directory)
         else:
-            log.info("backup %s is complete", place)
+            log.info("backup %s is complete", destination)
             await trio.to_thread.run_sync(_remove_old, folder, cluster_id, schedule.keep)
         return 0
 
-    async def _run_command(self, place: Path) -> str:
+    async def _run_command(self, destination: Path) -> str:
         """Run `pycluster backup` in a subprocess, which exits cleanly when it is signalled."""
-        args = (sys.executable, "-m", "pycluster.supervisor", "backup", str(place))
-        done = await trio.run_process(
+        args = (sys.executable, "-m", "pycluster.supervisor", "backup", str(destination))
+        result = await trio.run_process(
             [*args, "--dir", str(self._directory)],
             stdin=subprocess.DEVNULL,
             capture_stdout=True,
             capture_stderr=True,
             check=False,
         )
-        if not done.returncode:
+        if not result.returncode:
             return ""
-        lines = split_lines(done.stderr.decode("utf-8", "replace").strip())
+        lines = split_lines(result.stderr.decode("utf-8", "replace").strip())
         return (
             lines[-1].removeprefix("pycluster: ")
             if lines
-            else f"the backup process exited with status {done.returncode}"
+            else f"the backup process exited with status {result.returncode}"
         )
 
 
-def _remove_remains(folder: Path, cluster_id: str) -> bool:
+def _remove_partial_backups(folder: Path, cluster_id: str) -> bool:
     """Remove partially written or partially deleted backups. Return False if one is locked by a process."""
     for path in folder.glob(f"{cluster_id[:8]}-*{PARTIAL_SUFFIX}"):
         try:
@@ -135,5 +137,7 @@ def _remove(path: Path, *, rename_to: Path | None = None) -> None:
 
 
 def _own_backups(folder: Path, cluster_id: str) -> dict[Path, int]:
-    """Like `times_of`, without entries of other users, which must not postpone or displace a backup."""
-    return {path: unix_ms for path, unix_ms in times_of(folder, cluster_id).items() if is_own_folder(path)}
+    """Like `list_backups`, without entries of other users, which must not postpone or displace a backup."""
+    return {
+        path: unix_ms for path, unix_ms in list_backups(folder, cluster_id).items() if is_own_folder(path)
+    }

@@ -30,11 +30,11 @@ class BackupOptions:
     keep: int | None
 
     @property
-    def are_given(self) -> bool:
+    def any_given(self) -> bool:
         """True if at least one backup option was given."""
         return self != BackupOptions(None, None, None)
 
-    def change_running(self, directory: ClusterDirectory) -> bool:
+    def apply_to_running(self, directory: ClusterDirectory) -> bool:
         """Send the options to the running supervisor and print the new schedule. Return False if no
         supervisor is running.
 
@@ -59,16 +59,16 @@ class BackupOptions:
             if not self.folder:
                 raise
             before = Schedule()
-        return before.changed(folder=self.folder, every=self.every, keep=self.keep)
+        return before.with_options(folder=self.folder, every=self.every, keep=self.keep)
 
 
 def _check_folder(folder: Path) -> None:
     """Raise `SupervisorError` if the folder is not writable or cannot be created."""
-    there = next(path for path in (folder, *folder.parents) if path.exists())
-    if not there.is_dir():
-        raise InputError(f"--backup-dir {folder}: {there} is not a directory")
-    if not os.access(there, os.W_OK | os.X_OK):
-        raise SupervisorError(f"--backup-dir {folder}: cannot write to {there}")
+    existing = next(path for path in (folder, *folder.parents) if path.exists())
+    if not existing.is_dir():
+        raise InputError(f"--backup-dir {folder}: {existing} is not a directory")
+    if not os.access(existing, os.W_OK | os.X_OK):
+        raise SupervisorError(f"--backup-dir {folder}: cannot write to {existing}")
 
 
 def backup_options(command: F) -> F:

@@ -82,7 +82,7 @@ class Schedule:
         """Write the schedule atomically. Raises `OSError`."""
         write_atomically(directory / FILE_NAME, json.dumps(attrs.asdict(self), indent=2) + "\n", mode=0o600)
 
-    def changed(self, *, folder: str | None, every: str | None, keep: int | None) -> Self:
+    def with_options(self, *, folder: str | None, every: str | None, keep: int | None) -> Self:
         """Return the schedule with `up` options applied; None leaves a value unchanged. Raises
         `InputError`.
         """
@@ -111,12 +111,12 @@ def _seconds(text: str) -> int:
     return seconds
 
 
-def name_of(cluster_id: str, unix_ms: int) -> str:
+def backup_name(cluster_id: str, unix_ms: int) -> str:
     """Return the folder name for a backup taken at `unix_ms`."""
     return f"{cluster_id[:8]}-{datetime.fromtimestamp(unix_ms / 1_000, UTC).strftime(_TIME_FORMAT)}"
 
 
-def times_of(folder: Path, cluster_id: str) -> dict[Path, int]:
+def list_backups(folder: Path, cluster_id: str) -> dict[Path, int]:
     """Map each complete backup of a cluster in `folder` to its Unix time in milliseconds, oldest first."""
     found: dict[Path, int] = {}
     for path in sorted(folder.glob(f"{cluster_id[:8]}-*Z")):
@@ -131,7 +131,7 @@ def times_of(folder: Path, cluster_id: str) -> dict[Path, int]:
     return dict(sorted(found.items(), key=lambda each: each[1]))
 
 
-def last_problem(directory: Path, cluster_id: str) -> str:
+def last_backup_error(directory: Path, cluster_id: str) -> str:
     """Return the message for `status` if the latest backup failed, or an empty string."""
     try:
         schedule = Schedule.load(directory)
@@ -140,5 +140,5 @@ def last_problem(directory: Path, cluster_id: str) -> str:
     if not schedule.folder or not schedule.failures:
         return ""
     last = schedule.failures[-1]
-    newest_ms = max(times_of(Path(schedule.folder), cluster_id).values(), default=0)
+    newest_ms = max(list_backups(Path(schedule.folder), cluster_id).values(), default=0)
     return "" if newest_ms > last.unix_ms else str(last)

@@ -1,6 +1,6 @@
 """Validation that `up` performs before it changes anything."""
 
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.confirmation import confirm_impact
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -11,24 +11,22 @@ from pycluster.supervisor.directory.state import (
 )
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.plan.databases import check_databases
-from pycluster.supervisor.plan.ports import check_bus_port, check_page_ports, check_ports
-from pycluster.supervisor.plan.side_effects import primaries_elsewhere
+from pycluster.supervisor.plan.ports import check_bus_port, check_http_ports, check_ports
+from pycluster.supervisor.plan.side_effects import remote_primaries
 from pycluster.supervisor.plan.up_options import UpOptions
-from pycluster.supervisor.wording import listed
+from pycluster.supervisor.wording import join_with_and
 
 
-def checked_change(
+def validated_config(
     directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
 ) -> ClusterConfig:
     """Return the config with the options applied. Raises `InputError` if the change is not possible now."""
-    primaries = {
-        port: each.node_id for port, each in primaries_elsewhere(directory, before, up_options).items()
-    }
+    primaries = {port: each.node_id for port, each in remote_primaries(directory, before, up_options).items()}
     config = up_options.applied_to(directory, before, primaries).in_folder(directory.path)
     if config.makes_certificates and not before.settings.get("tls-cert-file") and has_other_hosts(directory):
-        _check_tls_comes_in_steps(config)
+        _check_staged_tls_rollout(config)
     if config.bind != before.bind and adoption.is_up(directory, before):
-        stop = command_words("down", directory.path)
+        stop = format_command("down", directory.path)
         raise InputError(
             f"cannot change the bind address ({before.bind}) of a running cluster; run `{stop}` first"
         )
@@ -40,28 +38,28 @@ def checked_change(
         check_bus_port(config)
     leaving = {plan.plain_port for plan in config.nodes if plan.is_leaving and plan not in before.nodes}
     if leaving and has_other_hosts(directory):
-        ports = listed(sorted(map(str, leaving)))
+        ports = join_with_and(sorted(map(str, leaving)))
         raise InputError(
             f"cannot close port {ports}: other hosts hold replicas of its data and still serve it"
         )
-    check_page_ports(before, config)
+    check_http_ports(before, config)
     check_databases(directory, before, config)
     return config
 
 
 def check_new_ports(directory: ClusterDirectory, config: ClusterConfig, *, plain_advice: str) -> None:
     holder, advice = "", "; choose other ports with --port"
-    if adoption.deleted(directory):
-        stop = command_words("down", directory.path)
+    if adoption.with_deleted_records(directory):
+        stop = format_command("down", directory.path)
         holder, advice = (
             " by a cluster whose files were deleted from this directory",
             f"; stop it with `{stop}`",
         )
     check_ports(directory, config, holder=holder, advice=advice, plain_advice=plain_advice)
-    check_page_ports(None, config)
+    check_http_ports(None, config)
 
 
-def check_clients(directory: ClusterDirectory, config: ClusterConfig) -> None:
+def check_maxclients(directory: ClusterDirectory, config: ClusterConfig) -> None:
     """Raise `InputError` if a running node cannot support `maxclients`. (A starting node lowers the limit
     instead.)
     """
@@ -88,24 +86,24 @@ def confirm_data_loss(
 ) -> None:
     """Report the data that `up` would evict or delete; raises click.Abort if the user declines."""
     maxmemory = up_options.settings.get("maxmemory")
-    is_running = adoption.living_supervisor(directory) is not None
+    is_running = adoption.running_supervisor(directory) is not None
     # A stopped cluster refuses to close a plain port.
     if (after == before and maxmemory is None) or (up_options.closed_ports and not is_running):
         return
     # Imported late, because a start without changes does not need them.
-    from pycluster.supervisor.plan.common_options import names_for_all
+    from pycluster.supervisor.plan.common_options import cluster_wide_names
     from pycluster.supervisor.plan.data_loss import predict_impact
 
     all_hosts = None
     if maxmemory is not None and is_running and (before.common or has_other_hosts(directory)):
         cluster_map = load_cluster_map(directory)
-        if names_for_all(before, cluster_map, {"maxmemory": maxmemory}):
+        if cluster_wide_names(before, cluster_map, {"maxmemory": maxmemory}):
             all_hosts = cluster_map
             after = after.with_cluster_wide_change({"maxmemory": maxmemory})
     confirm_impact(predict_impact(directory, before, after, all_hosts=all_hosts), assume_yes=assume_yes)
 
 
-def _check_tls_comes_in_steps(config: ClusterConfig) -> None:
+def _check_staged_tls_rollout(config: ClusterConfig) -> None:
     """Raise `InputError` if enabling TLS would cut this host off from hosts that have no certificates yet."""
     settings = config.settings
     if "yes" in (settings.get("tls-cluster", "yes"), settings.get("tls-required", "yes")):

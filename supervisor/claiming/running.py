@@ -1,13 +1,13 @@
 """Handles `up` on a running cluster by sending the changes to its supervisor."""
 
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.claiming.notes import (
-    advice_for_others,
+    already_running_message,
     describe_config_changes,
     describe_dropped,
+    multi_host_advice,
     plain_addresses,
-    say,
-    what_is_up,
+    print_notes,
 )
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -16,31 +16,31 @@ from pycluster.supervisor.directory.state import (
 )
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.links import control
-from pycluster.supervisor.links.coming_supervisor import wait_answered, wait_up
-from pycluster.supervisor.look.versions import check_living
+from pycluster.supervisor.links.coming_supervisor import wait_for_supervisor, wait_until_up
+from pycluster.supervisor.look.versions import check_running_processes
 from pycluster.supervisor.plan.live_settings import (
-    drop_kept,
+    drop_node_overrides,
 )
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.settings.tls_settings import FILES, client_files
-from pycluster.supervisor.wording import counted, few
+from pycluster.supervisor.wording import join_truncated, pluralize
 
 
-def have_changed(
+def reconfigure_running(
     directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig, up_options: UpOptions
 ) -> None:
     """Apply the new settings through the running supervisor. Raises `SupervisorError` on failure."""
-    from pycluster.supervisor.plan.first_files import write_first_files
+    from pycluster.supervisor.plan.first_files import write_initial_files
 
-    dropped = drop_kept(directory, before, up_options.given_to)
+    dropped = drop_node_overrides(directory, before, up_options.settings_for)
     # The certificate files may have been replaced even though their paths are unchanged.
-    renewed = [name for name in FILES if name in up_options.settings]
-    is_new = config != before or dropped or renewed
-    if not (is_new or up_options.gives_settings):
-        _say_up(directory)
+    reloaded_files = [name for name in FILES if name in up_options.settings]
+    is_new = config != before or dropped or reloaded_files
+    if not (is_new or up_options.has_settings):
+        _print_already_running(directory)
         return
-    check_living(directory, before)
+    check_running_processes(directory, before)
     request = {
         "t": "Configure",
         "settings": up_options.settings,
@@ -59,50 +59,52 @@ def have_changed(
         "makes_certificates": up_options.makes_certificates,
         "tls_names": up_options.tls_names,
     }
-    reply = control.request(directory.control_socket, {**request, "dropped": [*dropped, *renewed]})
-    _check_memory(directory, config)
-    is_told = bool(is_new or reply["problems"])
-    if is_told:
+    reply = control.request(directory.control_socket, {**request, "dropped": [*dropped, *reloaded_files]})
+    _check_options_applied(directory, config)
+    has_output = bool(is_new or reply["problems"])
+    if has_output:
         changes = [
             *describe_config_changes(before, config),
             *describe_dropped(dropped),
             *reply["problems"],
         ]
-        say(changes or (["the nodes have reloaded their certificate"] if renewed else []))
+        print_notes(changes or (["the nodes have reloaded their certificate"] if reloaded_files else []))
         if restarted := reply.get("restarted"):
-            say([f"restarted {counted(restarted, 'node')} to apply this change; clients must reconnect"])
-        say(advice_for_others(directory, before, config))
+            print_notes(
+                [f"restarted {pluralize(restarted, 'node')} to apply this change; clients must reconnect"]
+            )
+        print_notes(multi_host_advice(directory, before, config))
         if config.makes_certificates and not before.makes_certificates:
-            say(_how_to_connect(directory, config))
-    unwritten = write_first_files(directory, before, config, given=up_options.settings, dropped=dropped)
+            print_notes(_how_to_connect(directory, config))
+    unwritten = write_initial_files(directory, before, config, given=up_options.settings, dropped=dropped)
     if unwritten:
-        raise SupervisorError(few(unwritten))
-    if not is_told:
+        raise SupervisorError(join_truncated(unwritten))
+    if not has_output:
         if unwritten is None:
             # Nothing changed, and no node had earlier changes pending.
-            _say_up(directory)
+            _print_already_running(directory)
         else:
-            say(["the nodes have written their missing persistence files"])
+            print_notes(["the nodes have written their missing persistence files"])
     if reply.get("has_failed"):
         raise SupervisorError("some nodes did not apply these settings")
 
 
-def with_all_hosts(
+def apply_cluster_wide(
     directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
 ) -> ClusterConfig:
     """Apply the cluster-wide options to all hosts of a running cluster, and return the updated config."""
     if not (before.common or has_other_hosts(directory)):
         return before
-    from pycluster.supervisor.plan.common_options import give_all
+    from pycluster.supervisor.plan.common_options import apply_to_all_hosts
 
-    wait_answered(directory)
-    say(give_all(directory, before, up_options.settings))
+    wait_for_supervisor(directory)
+    print_notes(apply_to_all_hosts(directory, before, up_options.settings))
     return directory.load() or before
 
 
 def _how_to_connect(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Return the connection instructions that `up` prints at startup, because clients now need TLS."""
-    from pycluster.supervisor.report.connecting import Credentials, how_to_connect
+    from pycluster.supervisor.report.connecting import Credentials, connection_instructions
 
     report = control.request_report(directory.control_socket)
     needed = Credentials(
@@ -110,10 +112,10 @@ def _how_to_connect(directory: ClusterDirectory, config: ClusterConfig) -> list[
         tls_files=client_files(config.settings),
         metrics_port=config.metrics_port,
     )
-    return how_to_connect(report, needed).splitlines()
+    return connection_instructions(report, needed).splitlines()
 
 
-def _check_memory(directory: ClusterDirectory, wanted: ClusterConfig) -> None:
+def _check_options_applied(directory: ClusterDirectory, wanted: ClusterConfig) -> None:
     """Raise `InputError` if an older supervisor ignored the memory, memcached or certificate options."""
     after = directory.load()
     if after and any(
@@ -125,16 +127,16 @@ def _check_memory(directory: ClusterDirectory, wanted: ClusterConfig) -> None:
             (after.certificate_names, wanted.certificate_names),
         )
     ):
-        renew = command_words("restart --rolling", directory.path)
+        restart_command = format_command("restart --rolling", directory.path)
         raise InputError(
             "the running supervisor is an older version that does not support these options; upgrade "
-            f"it with `{renew}`"
+            f"it with `{restart_command}`"
         )
 
 
-def _say_up(directory: ClusterDirectory) -> None:
+def _print_already_running(directory: ClusterDirectory) -> None:
     """Report that nothing had to change. Waits for startup first, as another `up` may have just started the
     cluster.
     """
-    wait_up(directory)
-    say([what_is_up(directory)])
+    wait_until_up(directory)
+    print_notes([already_running_message(directory)])

@@ -22,14 +22,14 @@ from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.settings.user_rules import changed_user, split_user_args
+from pycluster.supervisor.settings.user_rules import apply_user_rules, split_user_args
 from pycluster.supervisor.settings.users import check_no_acl_file
-from pycluster.supervisor.wording import few
+from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
     from pycluster.cluster.charter.common_settings import ClusterSettings
     from pycluster.cluster.charter.setting_changes import ChangeSettings
-    from pycluster.supervisor.look.common_settings import SeenSetting
+    from pycluster.supervisor.look.common_settings import ObservedSetting
 
 
 # A rule may start with a dash, as in `acl set ada -@dangerous`.
@@ -69,54 +69,54 @@ def acl(*, action: str, words: tuple[str, ...], as_json: bool, path: Path) -> No
 
 def _set(path: Path, name: str, rules: Sequence[str]) -> None:
     from pycluster.cluster.charter.setting_changes import ChangeSettings
-    from pycluster.supervisor.plan.common_request import change_all
+    from pycluster.supervisor.plan.common_request import change_cluster_wide
 
     directory, config = open_running_cluster(path)
     check_no_acl_file(config.settings)
 
-    def change_of(common: "ClusterSettings") -> "ChangeSettings":
-        line = changed_user(config.with_cluster_wide(common).settings, name, rules)
+    def build_change(common: "ClusterSettings") -> "ChangeSettings":
+        line = apply_user_rules(config.with_cluster_wide(common).settings, name, rules)
         return ChangeSettings(
             since=common.version, given={USER_SETTING_PREFIX + name: line.partition(" ")[2]}
         )
 
-    late = change_all(directory, change_of)
+    warnings = change_cluster_wide(directory, build_change)
     click.echo(f"updated user {name} on all nodes")
-    for line in late:
+    for line in warnings:
         click.echo(line, err=True)
 
 
 def _delete(path: Path, names: Sequence[str]) -> None:
     from pycluster.cluster.charter.setting_changes import ChangeSettings
-    from pycluster.supervisor.look.common_settings import look_at_users
-    from pycluster.supervisor.plan.common_request import change_all
+    from pycluster.supervisor.look.common_settings import query_users
+    from pycluster.supervisor.plan.common_request import change_cluster_wide
 
     directory, config = open_running_cluster(path)
     check_no_acl_file(config.settings)
 
-    def change_of(common: "ClusterSettings") -> "ChangeSettings":
+    def build_change(common: "ClusterSettings") -> "ChangeSettings":
         known = {
             user_name(line) for line in each_line(config.with_cluster_wide(common).settings.get(USERS, ""))
         }
         if not known.issuperset(join_args([name]) for name in names):
             # The users may have been created on individual nodes with ACL SETUSER.
-            known |= {each.name for each in look_at_users(config, load_cluster_map(directory))[0]}
+            known |= {each.name for each in query_users(config, load_cluster_map(directory))[0]}
         if missing := [name for name in names if join_args([name]) not in known]:
-            raise InputError(f"unknown user {few(missing)}")
+            raise InputError(f"unknown user {join_truncated(missing)}")
         # An empty rule list deletes the user, even on a host where `up` defined it.
         return ChangeSettings(since=common.version, given={USER_SETTING_PREFIX + name: "" for name in names})
 
-    late = change_all(directory, change_of)
-    click.echo(f"deleted {few(names)} from all nodes")
-    for line in late:
+    warnings = change_cluster_wide(directory, build_change)
+    click.echo(f"deleted {join_truncated(names)} from all nodes")
+    for line in warnings:
         click.echo(line, err=True)
 
 
 def _list(path: Path, names: Sequence[str], *, as_json: bool) -> None:
-    from pycluster.supervisor.look.common_settings import look_at_users
+    from pycluster.supervisor.look.common_settings import query_users
 
     directory, config = open_running_cluster(path)
-    found, silent = look_at_users(config, load_cluster_map(directory))
+    found, unreachable = query_users(config, load_cluster_map(directory))
     wanted = [join_args([name]) for name in names]
     shown = [each for each in found if not wanted or each.name in wanted]
     if as_json:
@@ -125,20 +125,20 @@ def _list(path: Path, names: Sequence[str], *, as_json: bool) -> None:
         click.echo(json.dumps(users, indent=2, ensure_ascii=False))
     else:
         for each in shown:
-            click.echo(escape_line(f"user {_line(each)}"))
-    if silent:
-        click.echo(f"no response from {few(silent)}", err=True)
-    there = {each.name for each in shown}
-    if missing := [name for name, quoted in zip(names, wanted, strict=True) if quoted not in there]:
-        raise SupervisorError(f"unknown user {few(missing)}")
+            click.echo(escape_line(f"user {_format_user(each)}"))
+    if unreachable:
+        click.echo(f"no response from {join_truncated(unreachable)}", err=True)
+    existing = {each.name for each in shown}
+    if missing := [name for name, quoted in zip(names, wanted, strict=True) if quoted not in existing]:
+        raise SupervisorError(f"unknown user {join_truncated(missing)}")
 
 
-def _line(user: "SeenSetting") -> str:
+def _format_user(user: "ObservedSetting") -> str:
     """Format the user's rules, and name the nodes on which they differ."""
     if not user.value:
-        return f"{next(iter(user.others.values()))}  (only on {few([*user.others])})"
+        return f"{next(iter(user.others.values()))}  (only on {join_truncated([*user.others])})"
     missing = [node for node, line in user.others.items() if not line]
     others = [node for node, line in user.others.items() if line]
-    notes = [f"different rules on {few(others)}"] if others else []
-    notes += [f"missing on {few(missing)}"] if missing else []
+    notes = [f"different rules on {join_truncated(others)}"] if others else []
+    notes += [f"missing on {join_truncated(missing)}"] if missing else []
     return f"{user.value}  ({'; '.join(notes)})" if notes else user.value

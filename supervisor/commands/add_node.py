@@ -10,7 +10,7 @@ import click
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.output import ignore_hangup
-from pycluster.supervisor.advice import command_words, program
+from pycluster.supervisor.advice import format_command, program
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.confirmation import Impact, confirm_impact, yes_option
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -22,11 +22,11 @@ from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.links import control
 from pycluster.supervisor.plan.common_change import check_shares
 from pycluster.supervisor.plan.data_loss import predict_impact
-from pycluster.supervisor.plan.machine import notes_on_memory
+from pycluster.supervisor.plan.machine import memory_warnings
 from pycluster.supervisor.plan.newcomers import NewNodes
 from pycluster.supervisor.progress import make_progress
 from pycluster.supervisor.report.report import SERVING
-from pycluster.supervisor.wording import listed
+from pycluster.supervisor.wording import join_with_and
 
 
 @click.command("add-node")
@@ -81,7 +81,7 @@ def add_node(
     """
     ignore_hangup()
     directory, config = open_cluster(path)
-    with control.supervisor_needed(path, "nodes cannot be added"):
+    with control.require_supervisor(path, "nodes cannot be added"):
         control.request(directory.control_socket, {"t": "Ping"})
     new_nodes = NewNodes(count=count, replicas=replicas, replica_of=replica_of, port=port)
     confirm_impact(_impact(directory, config, new_nodes), assume_yes=yes)
@@ -94,7 +94,7 @@ def add_node(
     }
     progress = make_progress("starting")
 
-    def show() -> None:
+    def show_progress() -> None:
         """Show how many of the new nodes are serving."""
         with contextlib.suppress(SupervisorError):
             nodes = control.request_report(directory.control_socket).nodes
@@ -103,11 +103,11 @@ def add_node(
 
     known = {plan.node_id for plan in config.nodes}
     try:
-        with progress, control.supervisor_needed(path, "nodes cannot be added"):
-            reply = control.request(directory.control_socket, request, watcher=show)
+        with progress, control.require_supervisor(path, "nodes cannot be added"):
+            reply = control.request(directory.control_socket, request, on_heartbeat=show_progress)
     except KeyboardInterrupt:
         click.echo(
-            f"interrupted, but the nodes will still join; check with `{command_words('status', path)}`",
+            f"interrupted, but the nodes will still join; check with `{format_command('status', path)}`",
             err=True,
         )
         raise
@@ -116,10 +116,12 @@ def add_node(
         click.echo(json.dumps({"joined": joined}))
     elif replica_of is not None:
         # Older supervisors do not report which primary the new nodes replicate.
-        click.echo(f"{listed(joined)} {_verb(joined, 'replicates')} {reply.get('replicated', replica_of)}")
+        click.echo(
+            f"{join_with_and(joined)} {_conjugate(joined, 'replicates')} {reply.get('replicated', replica_of)}"
+        )
     else:
-        click.echo(f"{listed(joined)} {_verb(joined, 'has')} joined")
-        click.echo(f"run `{command_words('rebalance', path)}` to move slots to the new primaries")
+        click.echo(f"{join_with_and(joined)} {_conjugate(joined, 'has')} joined")
+        click.echo(f"run `{format_command('rebalance', path)}` to move slots to the new primaries")
         if has_other_hosts(directory):
             command = f"{program()} add-node --replica-of {config.public_host}:{joined[0]}"
             click.echo(f"to survive the loss of this host, add a replica on another host: `{command}`")
@@ -130,11 +132,11 @@ def _impact(directory: ClusterDirectory, config: ClusterConfig, new_nodes: NewNo
     after = config.with_nodes(new_nodes.plans(config, load_cluster_map(directory)))
     check_share(after)
     check_shares(directory, config, after)
-    impact, known = predict_impact(directory, config, after), notes_on_memory(config)
-    new_notes = [note for note in notes_on_memory(after) if note not in known]
+    impact, known = predict_impact(directory, config, after), memory_warnings(config)
+    new_notes = [note for note in memory_warnings(after) if note not in known]
     return Impact(notes=[*impact.notes, *new_notes], losses=impact.losses)
 
 
-def _verb(names: Sequence[str], of_one: str) -> str:
-    of_many = {"has": "have", "replicates": "replicate"}
-    return of_one if len(names) == 1 else of_many[of_one]
+def _conjugate(names: Sequence[str], singular: str) -> str:
+    plurals = {"has": "have", "replicates": "replicate"}
+    return singular if len(names) == 1 else plurals[singular]

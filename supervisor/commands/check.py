@@ -19,18 +19,18 @@ from pycluster.supervisor.terminal import Terminal
 if TYPE_CHECKING:
     from pycluster.node._engine import RdbReport, ReplicationPosition
 
-Plain = dict[str, object]
+JsonObject = dict[str, object]
 
 
 @attrs.frozen
-class Finding:
+class CheckResult:
     """The result of checking a file: tables and a verdict for display, JSON fields, and whether it is
     intact.
     """
 
     tables: list[Table]
-    plain: Plain
-    is_whole: bool
+    json_fields: JsonObject
+    is_intact: bool
     verdict: str
 
 
@@ -52,39 +52,39 @@ def check(*, path: Path, fix: bool, as_json: bool) -> None:
       pycluster check --fix appendonlydir/appendonly.aof.manifest
     """
     try:
-        finding = _examine(path, fix=fix)
+        result = _check_file(path, fix=fix)
     except OSError as exc:
         raise SupervisorError(f"cannot read {path}: {exc.strerror}") from exc
     if as_json:
-        click.echo(json.dumps({**finding.plain, "whole": finding.is_whole}, indent=2))
+        click.echo(json.dumps({**result.json_fields, "whole": result.is_intact}, indent=2))
     else:
         console = Terminal(soft_wrap=True)
-        for table in finding.tables:
+        for table in result.tables:
             console.print(table)
-        click.echo(escape_line(finding.verdict))
-    sys.exit(0 if finding.is_whole else 1)
+        click.echo(escape_line(result.verdict))
+    sys.exit(0 if result.is_intact else 1)
 
 
-def check_rdb_file(path: Path) -> Finding:
+def check_rdb_file(path: Path) -> CheckResult:
     """Check an RDB file. Raise `OSError` if it cannot be read."""
     report = check_rdb(path)
-    maker = "Valkey" if report["valkey"] else "Redis"
-    version = f"{maker}, version {report['version']}" if report["version"] else "none"
-    facts = [
+    vendor = "Valkey" if report["valkey"] else "Redis"
+    version = f"{vendor}, version {report['version']}" if report["version"] else "none"
+    rows = [
         ("format", version),
         ("bytes", f"{report['total_bytes']:,}"),
         ("checksum", _checksum(report)),
         ("expired keys", str(report["expired"])),
     ]
-    left_out = {
+    skipped = {
         "empty": report["empty"],
         "functions": report["functions"],
         "modules' data": report["module_data"],
     }
-    facts += [(f"skipped: {name}", str(count)) for name, count in left_out.items() if count]
+    rows += [(f"skipped: {name}", str(count)) for name, count in skipped.items() if count]
     position = rdb_position(path)
     tables = [
-        _table(("RDB", str(path)), facts),
+        _table(("RDB", str(path)), rows),
         _position_table(position),
         _table(("says", ""), ((_text(name), _text(value)) for name, value in report["aux"])),
         _table(("type", "keys"), ((name, str(count)) for name, count in report["types"].items() if count)),
@@ -94,7 +94,7 @@ def check_rdb_file(path: Path) -> Finding:
         ),
     ]
     damage = report["damage"]
-    plain: Plain = {
+    json_fields: JsonObject = {
         **report,
         "file": str(path),
         "kind": "rdb",
@@ -106,10 +106,10 @@ def check_rdb_file(path: Path) -> Finding:
     if damage is not None:
         offset, reason = damage
         verdict = f"damaged at offset {offset} of {report['total_bytes']}: {reason}"
-    return Finding([table for table in tables if table.row_count], plain, damage is None, verdict)
+    return CheckResult([table for table in tables if table.row_count], json_fields, damage is None, verdict)
 
 
-def check_aof_files(path: Path, *, fix: bool) -> Finding:
+def check_aof_files(path: Path, *, fix: bool) -> CheckResult:
     """Check an AOF, or all files listed in a manifest. Raise `OSError` if one is unreadable, or `InputError`
     for an invalid manifest.
     """
@@ -134,7 +134,7 @@ def check_aof_files(path: Path, *, fix: bool) -> Finding:
         if file["damage"] is not None
     ]
     verdict = "\n".join([*damages, "damaged" if bad else "repaired" if damages else "intact"])
-    plain: Plain = {
+    json_fields: JsonObject = {
         "file": str(path),
         "kind": "aof",
         "files": [
@@ -145,10 +145,10 @@ def check_aof_files(path: Path, *, fix: bool) -> Finding:
         _table(("file", "bytes", "commands", "written", "state"), rows),
         _position_table(files[-1]["place"] if files else None),
     ]
-    return Finding([table for table in tables if table.row_count], plain, not bad, verdict)
+    return CheckResult([table for table in tables if table.row_count], json_fields, not bad, verdict)
 
 
-def _position_fields(position: "ReplicationPosition | None") -> Plain | None:
+def _position_fields(position: "ReplicationPosition | None") -> JsonObject | None:
     """Convert the replication position stored in a file to JSON fields."""
     if position is None:
         return None
@@ -157,8 +157,8 @@ def _position_fields(position: "ReplicationPosition | None") -> Plain | None:
 
 
 def _position_table(position: "ReplicationPosition | None") -> Table:
-    facts = _position_fields(position) or {}
-    return _table(("place", ""), ((name, str(value)) for name, value in facts.items() if value != ""))
+    rows = _position_fields(position) or {}
+    return _table(("place", ""), ((name, str(value)) for name, value in rows.items() if value != ""))
 
 
 def _period(seconds: tuple[int, int] | None) -> str:
@@ -170,14 +170,14 @@ def _period(seconds: tuple[int, int] | None) -> str:
 
 
 _RDB_MAGIC = (b"REDIS", b"VALKEY")
-_COMMAND_SIGNS = (b"*", b"#")
+_AOF_PREFIXES = (b"*", b"#")
 """The first byte of a RESP command or of a timestamp annotation."""
 
 
-def _examine(path: Path, *, fix: bool) -> Finding:
+def _check_file(path: Path, *, fix: bool) -> CheckResult:
     with path.open("rb") as file:
         start = file.read(max(map(len, _RDB_MAGIC)))
-    if path.suffix in (".manifest", ".aof") or start.startswith(_COMMAND_SIGNS):
+    if path.suffix in (".manifest", ".aof") or start.startswith(_AOF_PREFIXES):
         return check_aof_files(path, fix=fix)
     if start.startswith(_RDB_MAGIC):
         return check_rdb_file(path)

@@ -106,7 +106,7 @@ def _local_endpoint(path: Path, port: int | None) -> tuple["End", tuple[str, int
     if port not in node_ports:
         ports = ", ".join(map(str, sorted({*node_ports, *endpoints} - {0})))
         raise InputError(f"this cluster has no port {port}; its ports are {ports}")
-    target = Target.of(config.host, port)
+    target = Target.from_bind(config.host, port)
     address = (target.host, target.port)
     return ([address], endpoints[min(endpoints)][1]), address
 

@@ -9,17 +9,17 @@ from pycluster.runtime import clock, logs
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.files import set_private_umask
 from pycluster.runtime.service_manager import notify_ready
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.claiming.claim import Claim, claim
 from pycluster.supervisor.commands.up import serve
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.plan.exposure import notes_on_exposure
-from pycluster.supervisor.plan.host_options import BUS_PORT_ABOVE, HostOptions
+from pycluster.supervisor.plan.exposure import exposure_warnings
+from pycluster.supervisor.plan.host_options import BUS_PORT_OFFSET, HostOptions
 from pycluster.supervisor.plan.up_options import UpOptions
-from pycluster.supervisor.tree.audience import Audience
+from pycluster.supervisor.tree.audience import DisplayOptions
 
-OF_THE_CLUSTER = ("cluster-enabled", "cluster-port", "cluster-config-file")
+CLUSTER_SETTINGS = ("cluster-enabled", "cluster-port", "cluster-config-file")
 """Redis's cluster settings, which this module handles instead of the engine."""
 
 
@@ -34,7 +34,7 @@ def run_cluster_node(
         InputError: the port is in use, or a setting is invalid.
         SupervisorError: the node failed to start, or to save its data at shutdown.
     """
-    bus_port = int(settings.get("cluster-port", "0")) or port + BUS_PORT_ABOVE
+    bus_port = int(settings.get("cluster-port", "0")) or port + BUS_PORT_OFFSET
     if not 0 < port < bus_port <= PORT_MAX:
         raise InputError(
             f"cannot use bus port {bus_port} for a cluster node on port {port}: set a higher, valid "
@@ -47,7 +47,7 @@ def run_cluster_node(
         port=port,
         bind=bind,
         log_format=log_format,
-        settings={name: value for name, value in settings.items() if name not in OF_THE_CLUSTER},
+        settings={name: value for name, value in settings.items() if name not in CLUSTER_SETTINGS},
         hosts=HostOptions(bus_port=bus_port, takes_guests=True),
         has_slots=False,
     )
@@ -55,15 +55,15 @@ def run_cluster_node(
     started_ms = clock.monotonic_ms()
     claimed = _claim(directory, up_options)
     assert claimed is not None, "claim() with may_be_up=False either succeeds or raises"
-    for note in notes_on_exposure(directory, claimed.config):
+    for note in exposure_warnings(directory, claimed.config):
         click.echo(note, err=True)
-    audience = Audience(
+    audience = DisplayOptions(
         started_ms=started_ms,
-        look=command_words("status", directory.path),
-        stop=command_words("down", directory.path),
+        status_command=format_command("status", directory.path),
+        stop_command=format_command("down", directory.path),
         needs_password=bool(settings.get("requirepass")),
         origin=claimed.describe_origin(),
-        stays=True,
+        is_foreground=True,
     )
     try:
         serve(claimed, audience, lifeline=None, on_serving=lambda _is_well: notify_ready())
@@ -74,6 +74,6 @@ def run_cluster_node(
 def _claim(directory: ClusterDirectory, up_options: UpOptions) -> Claim | None:
     """Call `claim`, replacing `--bus-port` in its errors with this command's `--cluster-port`."""
     try:
-        return claim(directory, up_options, may_be_up=False)
+        return claim(directory, up_options, allow_running=False)
     except InputError as exc:
         raise InputError(str(exc).replace("--bus-port", "--cluster-port")) from exc

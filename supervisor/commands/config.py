@@ -17,12 +17,12 @@ from pycluster.supervisor.confirmation import confirm_impact, yes_option
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.wording import few, listed, suggest
+from pycluster.supervisor.wording import join_truncated, join_with_and, suggest
 
 if TYPE_CHECKING:
     from pycluster.cluster.charter.common_settings import ClusterSettings
     from pycluster.cluster.charter.setting_changes import ChangeSettings
-    from pycluster.supervisor.look.common_settings import SeenSetting
+    from pycluster.supervisor.look.common_settings import ObservedSetting
 
 
 # A value may start with a dash, as in `config set list-max-listpack-size -2`.
@@ -60,32 +60,32 @@ def config(*, action: str, words: tuple[str, ...], as_json: bool, yes: bool, pat
     if action == "unset":
         _change(path, {}, words, assume_yes=yes)
         return
-    words = _with_one_value(words)
+    words = _join_multi_value(words)
     if len(words) % 2:
         raise InputError(f"`config set` takes NAME VALUE pairs, but {words[-1]!r} has no value")
     _change(path, dict(_pairs(words)), (), assume_yes=yes)
 
 
-def _with_one_value(args: tuple[str, ...]) -> tuple[str, ...]:
+def _join_multi_value(args: tuple[str, ...]) -> tuple[str, ...]:
     """Join the arguments of a multi-value setting, such as `save 900 1`, into one value."""
     from pycluster.node.setting_facts import facts_by_name
 
     name, *values = args
-    is_one = name.lower() in MULTI_VALUE_SETTINGS and not any(
+    is_multi_value = name.lower() in MULTI_VALUE_SETTINGS and not any(
         each.lower() in facts_by_name() for each in values
     )
-    return (name, " ".join(values)) if is_one and values else args
+    return (name, " ".join(values)) if is_multi_value and values else args
 
 
 def _pairs(args: Sequence[str]) -> list[tuple[str, str]]:
-    pairs = [(_current_name(name), value) for name, value in zip(args[::2], args[1::2], strict=True)]
+    pairs = [(_canonical_name(name), value) for name, value in zip(args[::2], args[1::2], strict=True)]
     names = [name for name, _value in pairs]
-    if twice := [name for name in names if names.count(name) > 1]:
-        raise InputError(f"{twice[0]} is specified more than once")
+    if duplicates := [name for name in names if names.count(name) > 1]:
+        raise InputError(f"{duplicates[0]} is specified more than once")
     return pairs
 
 
-def _current_name(name: str) -> str:
+def _canonical_name(name: str) -> str:
     """Resolve an alias to the setting's current name. Raise `InputError` for an unknown setting."""
     from pycluster.node.setting_facts import facts_by_name
 
@@ -95,70 +95,72 @@ def _current_name(name: str) -> str:
     return known[name.lower()]["name"]
 
 
-def _change(path: Path, given: dict[str, str], taken_back: Sequence[str], *, assume_yes: bool) -> None:
+def _change(path: Path, given: dict[str, str], to_unset: Sequence[str], *, assume_yes: bool) -> None:
     from pycluster.cluster.charter.setting_changes import ChangeSettings
     from pycluster.supervisor.directory.node_settings import describe_exceptions
-    from pycluster.supervisor.plan.common_request import change_all, try_all
+    from pycluster.supervisor.plan.common_request import change_cluster_wide, validate_cluster_wide
     from pycluster.supervisor.plan.data_loss import predict_impact
-    from pycluster.supervisor.settings.settings import with_other_parts, with_whole_sizes
+    from pycluster.supervisor.settings.settings import merge_partial_settings, normalize_units
 
     directory, config = open_running_cluster(path)
-    given, names = with_whole_sizes(given), [_current_name(name) for name in taken_back]
+    given, names = normalize_units(given), [_canonical_name(name) for name in to_unset]
     before: dict[str, str] = {}
 
-    def change_of(common: "ClusterSettings") -> "ChangeSettings":
+    def build_change(common: "ClusterSettings") -> "ChangeSettings":
         entries = (each for each in common.entries if not each.name.startswith(USER_SETTING_PREFIX))
         before.update({each.name: each.value for each in entries})
         if missing := [name for name in names if name not in before]:
-            has = f"; the cluster-wide settings are {few([*before])}" if before else ""
-            raise InputError(f"cannot unset {listed(missing)}: not set cluster-wide{has}")
-        given.update(with_other_parts(config.with_cluster_wide(common).settings, given))
+            hint = f"; the cluster-wide settings are {join_truncated([*before])}" if before else ""
+            raise InputError(f"cannot unset {join_with_and(missing)}: not set cluster-wide{hint}")
+        given.update(merge_partial_settings(config.with_cluster_wide(common).settings, given))
         return ChangeSettings(since=common.version, given=given, taken_back=tuple(names))
 
     if "maxmemory" in (*given, *names):
         cluster_map = load_cluster_map(directory)
-        try_all(directory, cluster_map, change_of(cluster_map.settings))
+        validate_cluster_wide(directory, cluster_map, build_change(cluster_map.settings))
         after = config.with_cluster_wide_change(given, names)
         impact = predict_impact(
             directory, config, after, all_hosts=cluster_map if "maxmemory" in given else None
         )
         confirm_impact(impact, assume_yes=assume_yes)
-    late = change_all(directory, change_of)
+    warnings = change_cluster_wide(directory, build_change)
     for name, value in given.items():
         was = f" (was {before[name] or 'none'})" if before.get(name, value) != value else ""
         click.echo(escape_line(f"set {name} to {value or 'none'} on all hosts{was}"))
     for name in names:
         click.echo(f"unset {name}: each host uses its value from `up` again")
-    for line in (*describe_exceptions(config, given), *late):
+    for line in (*describe_exceptions(config, given), *warnings):
         click.echo(line, err=True)
 
 
 def _get(path: Path, patterns: Sequence[str], *, as_json: bool) -> None:
-    from pycluster.supervisor.look.common_settings import look_at_settings
+    from pycluster.supervisor.look.common_settings import query_settings
 
     directory, config = open_running_cluster(path)
-    found, silent = look_at_settings(config, load_cluster_map(directory), [each.lower() for each in patterns])
+    found, unreachable = query_settings(
+        config, load_cluster_map(directory), [each.lower() for each in patterns]
+    )
     if as_json:
         click.echo(json.dumps({each.name: _fields(each) for each in found}, indent=2, ensure_ascii=False))
     else:
         width = max((len(each.name) for each in found), default=0)
         for each in found:
-            click.echo(f"{each.name:{width}}  {escape_line(_line(each))}".rstrip())
-    if silent:
-        click.echo(f"no response from {few(silent)}", err=True)
+            click.echo(f"{each.name:{width}}  {escape_line(_format_setting(each))}".rstrip())
+    if unreachable:
+        click.echo(f"no response from {join_truncated(unreachable)}", err=True)
     if not found:
-        raise SupervisorError(f"no setting matches {few(patterns)}")
+        raise SupervisorError(f"no setting matches {join_truncated(patterns)}")
 
 
-def _fields(seen: "SeenSetting") -> dict[str, object]:
-    return attrs.asdict(seen, filter=attrs.filters.exclude("name"))
+def _fields(setting: "ObservedSetting") -> dict[str, object]:
+    return attrs.asdict(setting, filter=attrs.filters.exclude("name"))
 
 
-def _line(seen: "SeenSetting") -> str:
+def _format_setting(setting: "ObservedSetting") -> str:
     """Format a setting's value, whether it is cluster-wide, and the nodes on which it differs."""
     by_value: dict[str, list[str]] = {}
-    for node, value in seen.others.items():
+    for node, value in setting.others.items():
         by_value.setdefault(value, []).append(node)
-    differing = [f"{value or 'none'} on {few(nodes)}" for value, nodes in by_value.items()]
-    notes = [*(["set cluster-wide"] if seen.is_common else []), *differing]
-    return f"{seen.value or 'none'}  ({'; '.join(notes)})" if notes else seen.value
+    differing = [f"{value or 'none'} on {join_truncated(nodes)}" for value, nodes in by_value.items()]
+    notes = [*(["set cluster-wide"] if setting.is_common else []), *differing]
+    return f"{setting.value or 'none'}  ({'; '.join(notes)})" if notes else setting.value

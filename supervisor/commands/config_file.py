@@ -18,15 +18,15 @@ from pycluster.runtime.secret_settings import (
 )
 from pycluster.runtime.text_files import TextEncodingError, decode_text
 from pycluster.runtime.user_lines import USERS
-from pycluster.supervisor.commands.option_words import GivenOption, joined_values
+from pycluster.supervisor.commands.option_words import ParsedOption, joined_values
 from pycluster.supervisor.errors import InputError, file_error
-from pycluster.supervisor.settings.memcached_ports import read_memcached_ports
-from pycluster.supervisor.settings.memory import read_cache, read_plain_ports, split_closed
-from pycluster.supervisor.settings.settings import EXAMPLES, SECRETS, with_whole_sizes
+from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
+from pycluster.supervisor.settings.memory import parse_cache, parse_plain_ports, split_closed
+from pycluster.supervisor.settings.settings import EXAMPLES, SECRETS, normalize_units
 from pycluster.supervisor.wording import suggest
 
 INCLUDES_DEPTH_MAX = 16
-NOT_HERE = {
+UNSUPPORTED_DIRECTIVES = {
     "config": "use `include FILE` to read another file",
     "dir": "pass the cluster directory on the command line with --dir",
     "loadmodule": "modules are not supported",
@@ -35,24 +35,26 @@ NOT_HERE = {
     "slaveof": "not allowed, because the cluster manages replication itself",
 }
 """Directives that are not allowed in the file, with the error message for each."""
-_CHECKS: Mapping[str, Callable[[str], object]] = {
-    "cache": read_cache,
-    "memcached-port": lambda value: read_memcached_ports([value]),
-    "plain-port": lambda value: read_plain_ports(split_closed([value])[0]),
+_VALIDATORS: Mapping[str, Callable[[str], object]] = {
+    "cache": parse_cache,
+    "memcached-port": lambda value: parse_memcached_ports([value]),
+    "plain-port": lambda value: parse_plain_ports(split_closed([value])[0]),
 }
 """Validators for command options that click accepts as arbitrary strings."""
 
 
-def read_config_file(path: str, own: Mapping[str, click.Option], ctx: click.Context) -> list[GivenOption]:
-    """Return the options in a config file, in file order. `own` maps names to the command's own options.
+def read_config_file(
+    path: str, command_options: Mapping[str, click.Option], ctx: click.Context
+) -> list[ParsedOption]:
+    """Return the options in a config file, in file order. `command_options` maps names to the command's own options.
 
     Raises:
         InputError: a file is unreadable or a line is invalid. The message gives the location.
     """
     options = []
-    for file, line in _lines(Path(path), _text(Path(path)), 0):
+    for file, line in _directives(Path(path), _read_text(Path(path)), 0):
         try:
-            options += _option_of(line, own, ctx)
+            options += _parse_directive(line, command_options, ctx)
         except (InputError, SecretFileError, ValueError, click.BadParameter) as exc:
             text = exc.message if isinstance(exc, click.BadParameter) else str(exc)
             raise _error(file, line.number, text.removeprefix(f"--{line.name}").lstrip(": "), line) from exc
@@ -60,28 +62,28 @@ def read_config_file(path: str, own: Mapping[str, click.Option], ctx: click.Cont
 
 
 def _error(file: Path, number: int, reason: str, line: Directive | None = None) -> InputError:
-    what = ""
+    prefix = ""
     if line is not None:
         shown = (
             ""
             if line.name in SECRETS or is_secret_file_option(line.name)
             else "".join(f" {value}" for value in line.values)
         )
-        what = f"{line.name}{shown}: "
-    return InputError(f"{file}, line {number}: {what}{reason}")
+        prefix = f"{line.name}{shown}: "
+    return InputError(f"{file}, line {number}: {prefix}{reason}")
 
 
-def _text(path: Path, place: str = "") -> str:
-    """Read a config file. `place` prefixes errors with the location of the `include` line, if any."""
+def _read_text(path: Path, location: str = "") -> str:
+    """Read a config file. `location` prefixes errors with the location of the `include` line, if any."""
     try:
         return decode_text(path.read_bytes())
     except TextEncodingError as exc:
-        raise InputError(f"{place}cannot read {path}: {exc}") from exc
+        raise InputError(f"{location}cannot read {path}: {exc}") from exc
     except OSError as exc:
-        raise file_error(f"{place}cannot read {path}", exc) from exc
+        raise file_error(f"{location}cannot read {path}", exc) from exc
 
 
-def _lines(path: Path, text: str, depth: int) -> Iterator[tuple[Path, Directive]]:
+def _directives(path: Path, text: str, depth: int) -> Iterator[tuple[Path, Directive]]:
     """Yield each directive of a file and of its includes, with the file that contains it."""
     try:
         for line in parse(text):
@@ -92,15 +94,15 @@ def _lines(path: Path, text: str, depth: int) -> Iterator[tuple[Path, Directive]
                 raise _error(
                     path, line.number, f"includes are nested more than {INCLUDES_DEPTH_MAX} levels deep"
                 )
-            for included in _included(path, line):
-                text_there = _text(included, f"{path}, line {line.number}: ")
-                yield from _lines(included, text_there, depth + 1)
+            for included in _resolve_include(path, line):
+                included_text = _read_text(included, f"{path}, line {line.number}: ")
+                yield from _directives(included, included_text, depth + 1)
     except ConfigFileError as exc:
         # Do not quote the line, which may contain a password.
         raise _error(path, exc.number, exc.reason) from exc
 
 
-def _included(path: Path, line: Directive) -> Sequence[Path]:
+def _resolve_include(path: Path, line: Directive) -> Sequence[Path]:
     """Resolve the file name or glob pattern of an `include`, relative to the including file."""
     if len(line.values) != 1:
         raise _error(path, line.number, "include takes exactly one file name")
@@ -111,34 +113,36 @@ def _included(path: Path, line: Directive) -> Sequence[Path]:
     return sorted(base.glob(str(name).lstrip("/")))
 
 
-def _option_of(line: Directive, own: Mapping[str, click.Option], ctx: click.Context) -> list[GivenOption]:
+def _parse_directive(
+    line: Directive, command_options: Mapping[str, click.Option], ctx: click.Context
+) -> list[ParsedOption]:
     """Convert a directive to zero or one option. An invalid one raises an error that `read_config_file`
     handles.
     """
     from pycluster.node.setting_facts import facts_by_name
 
     name, values = line.name, [*line.values]
-    if name in NOT_HERE:
-        raise InputError(NOT_HERE[name])
+    if name in UNSUPPORTED_DIRECTIVES:
+        raise InputError(UNSUPPORTED_DIRECTIVES[name])
     if not values:
         raise InputError("missing value")
-    if (option := own.get(name)) is not None and not option.hidden:
+    if (option := command_options.get(name)) is not None and not option.hidden:
         value = " ".join(values)
         if option.is_flag:
             if value.lower() not in ("yes", "no"):
                 raise InputError("must be yes or no")
-            return [GivenOption(name)] if value.lower() == "yes" else []
+            return [ParsedOption(name)] if value.lower() == "yes" else []
         option.process_value(ctx, [value] if option.multiple else value)
-        if (check := _CHECKS.get(name)) is not None:
+        if (check := _VALIDATORS.get(name)) is not None:
             check(value)
         elif name in facts_by_name():
             _check_setting(name, values, ())
-        return [GivenOption(name, [value])]
+        return [ParsedOption(name, [value])]
     if is_secret_file_option(name):
         read_secret_option(name, values[0])
-        return [GivenOption(name, values)]
-    _check_setting(name, values, [each for each, option in own.items() if not option.hidden])
-    return [GivenOption(name, values)]
+        return [ParsedOption(name, values)]
+    _check_setting(name, values, [each for each, option in command_options.items() if not option.hidden])
+    return [ParsedOption(name, values)]
 
 
 def _check_setting(name: str, values: Sequence[str], names: Sequence[str]) -> None:
@@ -152,7 +156,7 @@ def _check_setting(name: str, values: Sequence[str], names: Sequence[str]) -> No
         return
     if name in SECRET_SETTINGS and len(values) > 1:
         raise InputError("expected a single value; quote it if it contains spaces")
-    value = with_whole_sizes({name: joined_values(name, values)})[name]
+    value = normalize_units({name: joined_values(name, values)})[name]
     try:
         read_setting(name, value)
     except ValueError as exc:

@@ -12,7 +12,7 @@ import trio
 
 from pycluster.cluster.messages.requests import ChangeSlots, RequestDone
 from pycluster.runtime.escaping import escape_line
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -21,17 +21,17 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.directory.state import prepare_state
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.links.bus_watch import NoStatusError, ask
-from pycluster.supervisor.look.examination import examine
-from pycluster.supervisor.look.findings import Finding, lasting
-from pycluster.supervisor.look.remedies import Remedy, Words
-from pycluster.supervisor.plan.exposure import LEGACY_SECRET_WARNING, notes_on_exposure
+from pycluster.supervisor.links.bus_watch import NoStatusError, query_bus
+from pycluster.supervisor.look.examination import run_checks
+from pycluster.supervisor.look.findings import Finding, persistent_findings
+from pycluster.supervisor.look.remedies import CommandFormatter, Remedy
+from pycluster.supervisor.plan.exposure import LEGACY_SECRET_WARNING, exposure_warnings
 
-LOOK_AGAIN_S = 2.0
+RECHECK_DELAY_S = 2.0
 """Delay before the second check. Only findings that persist are reported, as a change in progress causes
 transient inconsistencies.
 """
-CHANGE_S = 10.0
+CHANGE_TIMEOUT_S = 10.0
 """Timeout for a change request to the bus; longer than the bus needs to complete one."""
 
 
@@ -59,22 +59,23 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
       pycluster doctor --fix
     """
     directory, config = open_cluster(path)
-    findings = _look(directory, config)
-    done = mend(directory, config, findings) if fix else []
-    if done:
-        findings = _look(directory, config)
+    findings = _diagnose(directory, config)
+    repairs = repair(directory, config, findings) if fix else []
+    if repairs:
+        findings = _diagnose(directory, config)
     notes = [each for each in findings if each.is_note]
     findings = [each for each in findings if not each.is_note]
     exposure = [
-        _exposure(each, partial(_words, directory.path)) for each in notes_on_exposure(directory, config)
+        _exposure_finding(each, partial(_format_command, directory.path))
+        for each in exposure_warnings(directory, config)
     ]
     if as_json:
-        lists = {"findings": _plain(findings), "fixed": done, "notes": _plain([*notes, *exposure])}
+        lists = {"findings": _to_json(findings), "fixed": repairs, "notes": _to_json([*notes, *exposure])}
         click.echo(json.dumps(lists, indent=2))
     else:
-        is_up = adoption.is_up(directory, config) or adoption.out_of_sight(directory, config)
-        well = "no problems found" if is_up else "the cluster is down; no problems found in its files"
-        problems = [*done, *map(str, findings)] or [well]
+        is_up = adoption.is_up(directory, config) or adoption.in_other_namespace(directory, config)
+        ok_message = "no problems found" if is_up else "the cluster is down; no problems found in its files"
+        problems = [*repairs, *map(str, findings)] or [ok_message]
         for line in [*problems, *map(str, notes)]:
             click.echo(escape_line(line))
         for note in exposure:
@@ -83,18 +84,18 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
     sys.exit(1 if findings else 0)
 
 
-def _exposure(warning: str, words: Words) -> Finding:
-    """Convert a warning of `notes_on_exposure` to a finding."""
+def _exposure_finding(warning: str, format_cmd: CommandFormatter) -> Finding:
+    """Convert a warning of `exposure_warnings` to a finding."""
     if warning == LEGACY_SECRET_WARNING:
-        command = words("restart --rolling --all-hosts")
+        command = format_cmd("restart --rolling --all-hosts")
         remedy = Remedy(f"install this release on all hosts, then run `{command}`")
     else:
-        command = words("acl set USER resetpass '>PASSWORD'")
+        command = format_cmd("acl set USER resetpass '>PASSWORD'")
         remedy = Remedy(f"set a password for every user with `{command}`, or in the ACL file if you use one")
     return Finding(kind="exposure", where="network", problem=warning, remedy=remedy, is_note=True)
 
 
-def _plain(findings: Sequence[Finding]) -> list[dict[str, str]]:
+def _to_json(findings: Sequence[Finding]) -> list[dict[str, str]]:
     return [
         {
             "kind": each.kind,
@@ -107,34 +108,38 @@ def _plain(findings: Sequence[Finding]) -> list[dict[str, str]]:
     ]
 
 
-def _look(directory: ClusterDirectory, config: ClusterConfig) -> list[Finding]:
+def _diagnose(directory: ClusterDirectory, config: ClusterConfig) -> list[Finding]:
     """Run the checks and return the findings that persist in a second run."""
-    words = partial(_words, directory.path)
-    findings = examine(directory, config, words)
+    format_cmd = partial(_format_command, directory.path)
+    findings = run_checks(directory, config, format_cmd)
     if not findings:
         return []
-    time.sleep(LOOK_AGAIN_S)
-    return lasting(findings, examine(directory, config, words))
+    time.sleep(RECHECK_DELAY_S)
+    return persistent_findings(findings, run_checks(directory, config, format_cmd))
 
 
-def _words(path: Path, command: str) -> str:
-    return command_words(command, path)
+def _format_command(path: Path, command: str) -> str:
+    return format_command(command, path)
 
 
-def mend(directory: ClusterDirectory, config: ClusterConfig, findings: Sequence[Finding]) -> list[str]:
+def repair(directory: ClusterDirectory, config: ClusterConfig, findings: Sequence[Finding]) -> list[str]:
     """Apply the safe repairs and return a description of each."""
-    done = [f"{each.where}: closed" for each in findings if each.closes and _close(directory, each)]
-    if any(each.kind == "state" for each in findings) and _rebuild(directory, config):
-        done.append("bus.state: rebuilt from the nodes' files")
-    return done
+    repairs = [
+        f"{each.where}: closed" for each in findings if each.auto_fix and _close_slots(directory, each)
+    ]
+    if any(each.kind == "state" for each in findings) and _rebuild_state(directory, config):
+        repairs.append("bus.state: rebuilt from the nodes' files")
+    return repairs
 
 
-def _close(directory: ClusterDirectory, finding: Finding) -> bool:
+def _close_slots(directory: ClusterDirectory, finding: Finding) -> bool:
     """Request that the bus close a finding's open slots. On failure, print the reason and return False."""
-    assert finding.closes is not None, "the finding has no slots to close"
-    request = ChangeSlots(request_id=1, close=(finding.closes,))
+    assert finding.auto_fix is not None, "the finding has no slots to close"
+    request = ChangeSlots(request_id=1, close=(finding.auto_fix,))
     try:
-        answer = trio.run(partial(ask, directory.bus_socket, request, RequestDone, timeout_s=CHANGE_S))
+        answer = trio.run(
+            partial(query_bus, directory.bus_socket, request, RequestDone, timeout_s=CHANGE_TIMEOUT_S)
+        )
         problem = answer.problem
     except NoStatusError as exc:
         problem = f"the bus is not responding: {exc}"
@@ -143,7 +148,7 @@ def _close(directory: ClusterDirectory, finding: Finding) -> bool:
     return not problem
 
 
-def _rebuild(directory: ClusterDirectory, config: ClusterConfig) -> bool:
+def _rebuild_state(directory: ClusterDirectory, config: ClusterConfig) -> bool:
     """Rebuild a lost `bus.state` like `up --rebuild-state`. On failure, print the reason and return False."""
     if config.bus_port:
         # The rebuilt state would contain only this host, which could cause a split brain.
@@ -154,7 +159,7 @@ def _rebuild(directory: ClusterDirectory, config: ClusterConfig) -> bool:
         click.echo("bus.state: not rebuilt, because the cluster is running; stop it first", err=True)
         return False
     try:
-        if adoption.living_bus(directory) is not None or adoption.out_of_sight(directory, config):
+        if adoption.running_bus(directory) is not None or adoption.in_other_namespace(directory, config):
             click.echo("bus.state: not rebuilt, because the bus is running; stop the cluster first", err=True)
             return False
         prepare_state(directory, config, rebuild=True)

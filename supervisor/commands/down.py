@@ -21,19 +21,19 @@ from pycluster.supervisor.directory.records import FileLock, is_locked, read_rec
 from pycluster.supervisor.directory.state import has_other_hosts
 from pycluster.supervisor.errors import NoAnswerError, NotRunningError, SupervisorError
 from pycluster.supervisor.links import control
-from pycluster.supervisor.look.host_notes import notes_on_stop
+from pycluster.supervisor.look.host_notes import shutdown_warnings
 from pycluster.supervisor.processes.process import (
     KILL_TIMEOUT_MS,
-    LOOK_INTERVAL_MS,
+    PROGRESS_INTERVAL_MS,
     STOP_TIMEOUT_MS,
     stop_all,
-    wait_ended,
+    wait_for_exit,
 )
-from pycluster.supervisor.processes.stopping import have_saved, stop_nodes, unsaved
-from pycluster.supervisor.wording import few
+from pycluster.supervisor.processes.stopping import enable_save_on_sigterm, stop_nodes, unsaved_data_message
+from pycluster.supervisor.wording import join_truncated
 
 # Polling interval while waiting for a lock to be released.
-RELEASE_INTERVAL_S = 0.01
+LOCK_POLL_INTERVAL_S = 0.01
 
 
 @click.command()
@@ -52,7 +52,7 @@ def down(*, path: Path) -> None:
     ignore_hangup()
     stop_deleted(ClusterDirectory(path))
     directory, config = open_cluster(path)
-    notes = notes_on_stop(directory, config)
+    notes = shutdown_warnings(directory, config)
     stopped = stop_cluster(directory, config)
     if stopped is None:
         click.echo("the cluster was not running")
@@ -60,7 +60,7 @@ def down(*, path: Path) -> None:
     for note in notes:
         click.echo(note, err=True)
     if stopped:
-        raise SupervisorError(f"stopped, but {few(stopped)}")
+        raise SupervisorError(f"stopped, but {join_truncated(stopped)}")
     click.echo("stopped")
 
 
@@ -68,12 +68,12 @@ def stop_deleted(directory: ClusterDirectory) -> None:
     """Stop a cluster whose files were deleted while it was running, and raise `SupervisorError` if there was
     one.
     """
-    if directory.config_file.exists() or not (processes := adoption.deleted(directory)):
+    if directory.config_file.exists() or not (processes := adoption.with_deleted_records(directory)):
         return
     supervisor = processes.get(directory.lock_file.name)
     # The supervisor stops its children, giving each the time that it needs.
     stop_all([supervisor] if supervisor else [], timeout_ms=2 * (STOP_TIMEOUT_MS + KILL_TIMEOUT_MS))
-    stop_all(adoption.deleted(directory).values())
+    stop_all(adoption.with_deleted_records(directory).values())
     raise SupervisorError(
         f"stopped without saving data: the files in {directory.path} were deleted while the cluster was "
         "running"
@@ -91,69 +91,69 @@ def stop_cluster(directory: ClusterDirectory, config: ClusterConfig) -> list[str
     Raises:
         SupervisorError: some processes are not reachable from this PID namespace.
     """
-    if config.was_made_to_forget and not has_other_hosts(directory):
+    if config.has_legacy_no_persistence and not has_other_hosts(directory):
         # The supervisor may be from the release that created such clusters, which exits without saving.
-        have_saved(directory, config)
-    progress = Progress(directory, config)
-    _wait_for_record(directory)
-    supervisor = adoption.living_supervisor(directory)
+        enable_save_on_sigterm(directory, config)
+    progress = ShutdownProgress(directory, config)
+    _wait_for_lock_owner(directory)
+    supervisor = adoption.running_supervisor(directory)
     problems: list[str] | None = None
     try:
-        is_there = supervisor is not None or is_locked(directory.lock_file)
-        if is_there or control.is_answered(directory.control_socket):
+        is_running = supervisor is not None or is_locked(directory.lock_file)
+        if is_running or control.is_listening(directory.control_socket):
             problems = _stop_supervisor(directory, supervisor, progress)
     except NoAnswerError as exc:
         if supervisor is None:
             raise
-        progress.say(
+        progress.report(
             f"{exc}: killing it (pid {supervisor.pid}) and stopping the remaining processes with signals"
         )
         supervisor.send_signal(signal.SIGKILL)
-        wait_ended([supervisor], timeout_ms=KILL_TIMEOUT_MS)
+        wait_for_exit([supervisor], timeout_ms=KILL_TIMEOUT_MS)
         problems = []
     orphans = _stop_orphans(directory, config, progress)
     return problems if orphans is None else [*(problems or []), *orphans]
 
 
-def _wait_for_record(directory: ClusterDirectory) -> None:
+def _wait_for_lock_owner(directory: ClusterDirectory) -> None:
     """Wait while the lock is held by a process that has not written its pid to the file.
 
     That is either another `down` that is stopping orphaned processes, or a supervisor that has just started.
     """
-    end_ms = clock.monotonic_ms() + STOP_TIMEOUT_MS
+    deadline_ms = clock.monotonic_ms() + STOP_TIMEOUT_MS
     while (
         is_locked(directory.lock_file)
         and not read_record(directory.lock_file)
-        and clock.monotonic_ms() < end_ms
+        and clock.monotonic_ms() < deadline_ms
     ):
-        time.sleep(RELEASE_INTERVAL_S)
+        time.sleep(LOCK_POLL_INTERVAL_S)
 
 
 @attrs.define
-class Progress:
+class ShutdownProgress:
     """Reports shutdown progress on standard error whenever it changes."""
 
     _directory: ClusterDirectory
     _config: ClusterConfig
-    _said: str = attrs.field(default="", init=False)
+    _last_line: str = attrs.field(default="", init=False)
 
     def show(self) -> None:
         """Print the nodes that are still running."""
-        alive = adoption.living_nodes(self._directory, self._config)
+        alive = adoption.running_nodes(self._directory, self._config)
         names = [plan.name for plan in self._config.nodes if plan.node_id in alive]
         if names:
             reason = "to save and exit" if self._config.saves_on_stop else "to exit"
-            self.say(f"waiting for {few(names)} {reason}")
+            self.report(f"waiting for {join_truncated(names)} {reason}")
 
-    def say(self, text: str) -> None:
+    def report(self, text: str) -> None:
         """Print a line unless it repeats the previous one."""
-        if text != self._said:
-            self._said = text
+        if text != self._last_line:
+            self._last_line = text
             click.echo(text, err=True)
 
 
 def _stop_supervisor(
-    directory: ClusterDirectory, supervisor: ProcessIdentity | None, progress: Progress
+    directory: ClusterDirectory, supervisor: ProcessIdentity | None, progress: ShutdownProgress
 ) -> list[str]:
     """Request that the supervisor stop all processes, including itself.
 
@@ -171,63 +171,65 @@ def _stop_supervisor(
         supervisor.send_signal(signal.SIGCONT)
     problems: list[str] = []
     try:
-        reply = control.request(directory.control_socket, {"t": "Down"}, watcher=progress.show)
+        reply = control.request(directory.control_socket, {"t": "Down"}, on_heartbeat=progress.show)
         problems = reply.get("problems", [])
     except NoAnswerError:
         raise
     except SupervisorError as exc:
         if supervisor is None:
             raise NoAnswerError(
-                f"{adoption.OUT_OF_SIGHT} has locked {directory.lock_file}, and {exc}"
+                f"{adoption.OTHER_NAMESPACE} has locked {directory.lock_file}, and {exc}"
             ) from exc
         # The supervisor is starting, is already stopping, or is another version. SIGTERM has the same effect.
         supervisor.send_signal(signal.SIGTERM)
-    return _wait_released(directory, supervisor, progress) or problems
+    return _wait_for_exit(directory, supervisor, progress) or problems
 
 
-def _wait_released(
-    directory: ClusterDirectory, supervisor: ProcessIdentity | None, progress: Progress
+def _wait_for_exit(
+    directory: ClusterDirectory, supervisor: ProcessIdentity | None, progress: ShutdownProgress
 ) -> list[str]:
     """Wait for the supervisor to exit and return its shutdown problems. Raise `NoAnswerError` if it hangs."""
     problems: list[str] = []
-    answered_ms = looked_ms = clock.monotonic_ms()
+    answered_ms = polled_ms = clock.monotonic_ms()
     while supervisor.is_alive() if supervisor else is_locked(directory.lock_file):
-        time.sleep(RELEASE_INTERVAL_S)
-        if clock.monotonic_ms() - looked_ms < LOOK_INTERVAL_MS:
+        time.sleep(LOCK_POLL_INTERVAL_S)
+        if clock.monotonic_ms() - polled_ms < PROGRESS_INTERVAL_MS:
             continue
         progress.show()
-        looked_ms = clock.monotonic_ms()
+        polled_ms = clock.monotonic_ms()
         # The supervisor keeps responding while the nodes stop, and closes its socket only just before it
         # exits. Repeat the request, because a supervisor that has re-executed itself has not received it.
         try:
-            reply = control.request(directory.control_socket, {"t": "Down"}, watcher=progress.show)
+            reply = control.request(directory.control_socket, {"t": "Down"}, on_heartbeat=progress.show)
             problems, answered_ms = reply.get("problems", []), clock.monotonic_ms()
         except NotRunningError as exc:
-            if looked_ms - answered_ms >= STOP_TIMEOUT_MS:
+            if polled_ms - answered_ms >= STOP_TIMEOUT_MS:
                 raise NoAnswerError("the supervisor did not exit in time") from exc
     return problems
 
 
-def _stop_orphans(directory: ClusterDirectory, config: ClusterConfig, progress: Progress) -> list[str] | None:
+def _stop_orphans(
+    directory: ClusterDirectory, config: ClusterConfig, progress: ShutdownProgress
+) -> list[str] | None:
     """Stop processes that have no supervisor. The bus stops first, so that it does not detect failures."""
     lock = FileLock(directory.lock_file)
     if not lock.acquire():
-        _wait_for_record(directory)
+        _wait_for_lock_owner(directory)
         if not lock.acquire():
             raise SupervisorError("another `up` or `down` has just started in this directory; try again")
     try:
-        bus = adoption.living_bus(directory)
-        nodes = {id_: node.identity for id_, node in adoption.living_nodes(directory, config).items()}
-        helpers = adoption.living_helpers(directory)
+        bus = adoption.running_bus(directory)
+        nodes = {id_: node.identity for id_, node in adoption.running_nodes(directory, config).items()}
+        helpers = adoption.running_helpers(directory)
         if not has_other_hosts(directory):
             create_shutdown_marker(directory.path)
         stop_all([*([bus] if bus else []), *helpers])
-        problems = stop_nodes(config, nodes, watcher=progress.show)
+        problems = stop_nodes(config, nodes, on_progress=progress.show)
         plans = [plan for plan in config.nodes if plan.node_id in nodes]
-        problems += filter(None, (unsaved(directory, config, plan, None) for plan in plans))
-        if hidden := adoption.out_of_sight(directory, config):
+        problems += filter(None, (unsaved_data_message(directory, config, plan, None) for plan in plans))
+        if hidden := adoption.in_other_namespace(directory, config):
             raise SupervisorError(
-                f"cannot stop {few(hidden)}: run by {adoption.OUT_OF_SIGHT}; run `down` in that namespace"
+                f"cannot stop {join_truncated(hidden)}: run by {adoption.OTHER_NAMESPACE}; run `down` in that namespace"
             )
         return problems if bus or helpers or nodes else None
     finally:

@@ -15,11 +15,11 @@ from pycluster.runtime.escaping import escape_line
 from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.look.history import past_of_all
+from pycluster.supervisor.look.history import collect_history
 
 if TYPE_CHECKING:
-    from pycluster.supervisor.look.happenings import Happening
-    from pycluster.supervisor.look.news import News
+    from pycluster.supervisor.look.happenings import ClusterEvent
+    from pycluster.supervisor.look.news import EventWatcher
 
 FOLLOW_INTERVAL_S = 0.2
 
@@ -46,70 +46,70 @@ def history(*, path: Path, as_json: bool, follow: bool) -> None:
     if follow:
         import trio
 
-        from pycluster.supervisor.look.news import News
+        from pycluster.supervisor.look.news import EventWatcher
 
-        news = News(directory)
+        watcher = EventWatcher(directory)
         # The first poll sets the baseline; later polls return only new events.
-        trio.run(news.look)
-    past = past_of_all(directory, bytes_max=HISTORY_BYTES_MAX)
+        trio.run(watcher.poll)
+    records = collect_history(directory, bytes_max=HISTORY_BYTES_MAX)
     if as_json:
-        for each in past.passages:
+        for each in records.failovers:
             click.echo(json.dumps(attrs.asdict(each), ensure_ascii=False))
     else:
-        lines = [(each.unix_ms, line_of(each)) for each in past.passages]
+        lines = [(each.unix_ms, format_failover(each)) for each in records.failovers]
         lines += [(each.unix_ms, str(each)) for each in Schedule.load(directory.path).failures]
         for _unix_ms, line in sorted(lines):
             click.echo(escape_line(line))
-        if not past.passages and not follow:
+        if not records.failovers and not follow:
             click.echo("no failovers recorded")
-    for line in past.missing:
+    for line in records.missing:
         click.echo(escape_line(line), err=True)
     if follow:
-        trio.run(_follow, news, past.passages, as_json)
+        trio.run(_follow, watcher, records.failovers, as_json)
 
 
-async def _follow(news: "News", shown: Sequence[FailoverRecord], as_json: bool) -> None:
+async def _follow(watcher: "EventWatcher", shown: Sequence[FailoverRecord], as_json: bool) -> None:
     """Print new events until a signal arrives."""
     import trio
 
-    from pycluster.supervisor.commands.until_signal import until_signal
+    from pycluster.supervisor.commands.until_signal import run_until_signal
 
-    async def print_news() -> None:
+    async def print_events() -> None:
         while True:
             sys.stdout.flush()
             await trio.sleep(FOLLOW_INTERVAL_S)
-            for each in await news.look():
-                if each.passage is None or each.passage not in shown:
-                    click.echo(_json_of(each) if as_json else escape_line(_text_of(each)))
+            for each in await watcher.poll():
+                if each.failover is None or each.failover not in shown:
+                    click.echo(_format_json(each) if as_json else escape_line(_format_text(each)))
 
-    await until_signal(print_news)
+    await run_until_signal(print_events)
 
 
-def _json_of(happening: "Happening") -> str:
+def _format_json(event: "ClusterEvent") -> str:
     """Format an event as JSON. A failover has the same format as without `--follow`."""
-    if happening.passage is not None:
-        return json.dumps(attrs.asdict(happening.passage), ensure_ascii=False)
-    return json.dumps(happening.to_plain(), ensure_ascii=False)
+    if event.failover is not None:
+        return json.dumps(attrs.asdict(event.failover), ensure_ascii=False)
+    return json.dumps(event.to_plain(), ensure_ascii=False)
 
 
-def _text_of(happening: "Happening") -> str:
-    if happening.passage is not None:
-        return line_of(happening.passage)
-    return f"{_time_of(happening.unix_ms)}  {happening}"
+def _format_text(event: "ClusterEvent") -> str:
+    if event.failover is not None:
+        return format_failover(event.failover)
+    return f"{_format_time(event.unix_ms)}  {event}"
 
 
-def _time_of(unix_ms: int) -> str:
+def _format_time(unix_ms: int) -> str:
     return datetime.fromtimestamp(unix_ms / 1_000).astimezone().isoformat(" ", "milliseconds")
 
 
-def line_of(passage: FailoverRecord) -> str:
+def format_failover(failover: FailoverRecord) -> str:
     """Format a failover record as one line."""
-    when = _time_of(passage.unix_ms)
-    before, after = passage.before_at or passage.before, passage.after_at or passage.after
-    what = f"{before} -> {after}" if before and passage.reason != "started" else after
-    reason = f"{passage.reason} in {passage.command.upper()}" if passage.command else passage.reason
-    lost = f", {passage.lost_bytes} B lost" if passage.lost_bytes is not None and passage.before else ""
-    steps = [f"elected after {passage.decided_ms} ms", f"committed after {passage.counted_ms} ms"]
-    if passage.first_write_ms is not None:
-        steps.append(f"first write after {passage.first_write_ms} ms")
-    return f"{when}  {passage.slots}  {what}: {reason}{lost}; {', '.join(steps)}"
+    when = _format_time(failover.unix_ms)
+    before, after = failover.before_at or failover.before, failover.after_at or failover.after
+    transition = f"{before} -> {after}" if before and failover.reason != "started" else after
+    reason = f"{failover.reason} in {failover.command.upper()}" if failover.command else failover.reason
+    lost = f", {failover.lost_bytes} B lost" if failover.lost_bytes is not None and failover.before else ""
+    steps = [f"elected after {failover.decided_ms} ms", f"committed after {failover.counted_ms} ms"]
+    if failover.first_write_ms is not None:
+        steps.append(f"first write after {failover.first_write_ms} ms")
+    return f"{when}  {failover.slots}  {transition}: {reason}{lost}; {', '.join(steps)}"

@@ -13,7 +13,7 @@ from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import SupervisorError
 
 if TYPE_CHECKING:
-    from pycluster.supervisor.figures.hot_keys import OwnedKey
+    from pycluster.supervisor.figures.hot_keys import ClusterKey
 
 NODE_TIMEOUT_S = 2.0
 COUNT_DEFAULT = 10
@@ -51,50 +51,50 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
     """
     import trio
 
-    from pycluster.supervisor.figures.gathering import Gatherer
-    from pycluster.supervisor.figures.hot_keys import HotKeysQuestion, keys_of_all
+    from pycluster.supervisor.figures.gathering import Collector
+    from pycluster.supervisor.figures.hot_keys import HotKeysQuery, merge_hot_keys
 
     directory, _config = open_running_cluster(path)
-    question = HotKeysQuestion.about(["MEMORY"] if big else ["READS", "WRITES"], count)
-    gatherer = Gatherer(directory, lambda *, is_plain: question, timeout_s=NODE_TIMEOUT_S, asks_others=True)
-    now = trio.run(gatherer.look)
-    silent = [f"{answer.plan.name}: {answer.problem}" for answer in now.answers if answer.figures is None]
-    if len(silent) == len(now.answers):
-        raise SupervisorError(f"no node reported its hot keys: {', '.join(silent[:1])}")
-    keys = keys_of_all(now, by_size=big)[:count]
+    query = HotKeysQuery.for_lists(["MEMORY"] if big else ["READS", "WRITES"], count)
+    collector = Collector(directory, lambda *, is_plain: query, timeout_s=NODE_TIMEOUT_S, include_remote=True)
+    sample = trio.run(collector.collect)
+    errors = [f"{answer.plan.name}: {answer.problem}" for answer in sample.results if answer.value is None]
+    if len(errors) == len(sample.results):
+        raise SupervisorError(f"no node reported its hot keys: {', '.join(errors[:1])}")
+    keys = merge_hot_keys(sample, by_size=big)[:count]
     if as_json:
         for each in keys:
             click.echo(json.dumps(each.to_plain()))
     elif keys:
         from pycluster.supervisor.report.table import terminal_width
 
-        click.echo("\n".join(lines_of(keys, width=terminal_width())))
+        click.echo("\n".join(format_table(keys, width=terminal_width())))
     else:
         click.echo("no keys found" if big else "no hot keys: no key is accessed often enough to be listed")
-    for line in silent:
+    for line in errors:
         click.echo(escape_line(line), err=True)
 
 
-def lines_of(keys: Sequence["OwnedKey"], *, width: int | None) -> list[str]:
+def format_table(keys: Sequence["ClusterKey"], *, width: int | None) -> list[str]:
     """Format the keys as a table, truncating names to fit `width` if it is given."""
     from rich.cells import cell_len, set_cell_size
 
-    from pycluster.supervisor.figures.overview import short
-    from pycluster.supervisor.report.key_names import shown
+    from pycluster.supervisor.figures.overview import format_number
+    from pycluster.supervisor.report.key_names import format_key
 
     rows = [
         (
-            short(each.key.reads_per_s),
-            short(each.key.writes_per_s),
-            short(each.key.size_bytes, 1024) if each.key.size_bytes else "-",
-            _place(each),
+            format_number(each.key.reads_per_s),
+            format_number(each.key.writes_per_s),
+            format_number(each.key.size_bytes, 1024) if each.key.size_bytes else "-",
+            _location(each),
             each.owner,
         )
         for each in keys
     ]
     widths = [max(map(len, column)) for column in zip(TITLES[1:], *rows, strict=True)]
-    room = None if width is None else max(width - sum(widths) - 2 * len(widths), KEY_WIDTH_MIN)
-    names = [shown(each.key.name, width=room) for each in keys]
+    name_width_max = None if width is None else max(width - sum(widths) - 2 * len(widths), KEY_WIDTH_MIN)
+    names = [format_key(each.key.name, width=name_width_max) for each in keys]
     name_width = max(map(cell_len, (TITLES[0], *names)))
     if width is None:
         name_width = min(name_width, KEY_WIDTH_PADDED_MAX)
@@ -106,7 +106,7 @@ def lines_of(keys: Sequence["OwnedKey"], *, width: int | None) -> list[str]:
     ]
 
 
-def _place(each: "OwnedKey") -> str:
+def _location(each: "ClusterKey") -> str:
     """Format a key's slot, or its plain port and database."""
     if not each.plain_port:
         return str(each.key.slot)

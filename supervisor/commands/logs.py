@@ -63,12 +63,12 @@ def logs(*, node: str | None, path: Path, follow: bool, lines: int) -> None:
 
 def log_files(directory: ClusterDirectory, config: ClusterConfig, name: str | None) -> list[tuple[str, Path]]:
     """Return the name and log file of one process, or of all. Raise `InputError` for an unknown process."""
-    hosts = [("supervisor", directory.supervisor_log), ("bus", directory.bus_log)]
+    host_logs = [("supervisor", directory.supervisor_log), ("bus", directory.bus_log)]
     if config.metrics_port or config.console_port:
-        hosts.append(("metrics", directory.metrics_log))
+        host_logs.append(("metrics", directory.metrics_log))
     if name is None:
-        return [*hosts, *((plan.name, directory.node_log(plan)) for plan in config.nodes)]
-    for host_name, file in hosts:
+        return [*host_logs, *((plan.name, directory.node_log(plan)) for plan in config.nodes)]
+    for host_name, file in host_logs:
         if name == host_name:
             return [(name, file)]
     try:
@@ -78,22 +78,22 @@ def log_files(directory: ClusterDirectory, config: ClusterConfig, name: str | No
     return [(plan.name, directory.node_log(plan))]
 
 
-def in_order(logs_lines: Mapping[str, Sequence[str]]) -> Iterator[tuple[str, str]]:
+def merge_by_time(lines_by_log: Mapping[str, Sequence[str]]) -> Iterator[tuple[str, str]]:
     """Merge several logs by timestamp. A line without one, as in a traceback, stays with the preceding line.
 
     Args:
-        logs_lines: The lines of each log, by log name.
+        lines_by_log: The lines of each log, by log name.
 
     Returns:
         Pairs of log name and line.
     """
-    timed = (_timed(name, lines) for name, lines in logs_lines.items())
+    timed = (_with_timestamps(name, lines) for name, lines in lines_by_log.items())
     # Sort by timestamp only, so that simultaneous lines keep their order within a log.
     for _time, name, line in heapq.merge(*timed, key=itemgetter(0)):
         yield name, line
 
 
-def _timed(name: str, lines: Sequence[str]) -> Iterator[tuple[str, str, str]]:
+def _with_timestamps(name: str, lines: Sequence[str]) -> Iterator[tuple[str, str, str]]:
     time = ""
     for line in lines:
         if found := _TIME.match(line):
@@ -101,8 +101,8 @@ def _timed(name: str, lines: Sequence[str]) -> Iterator[tuple[str, str, str]]:
         yield time, name, line
 
 
-def _print_lines(logs_lines: Mapping[str, Sequence[str]], width: int) -> None:
-    for name, line in in_order(logs_lines):
+def _print_lines(lines_by_log: Mapping[str, Sequence[str]], width: int) -> None:
+    for name, line in merge_by_time(lines_by_log):
         # The first column names the process.
         click.echo(escape_line(f"{name:{width}} | " + _SOURCE.sub(r"\1", line) if width else line))
     sys.stdout.flush()

@@ -7,13 +7,13 @@ import click
 from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.slots import SlotRange, compress
 from pycluster.runtime.output import ignore_hangup
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_node
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.look.shards import Shard, shard_of
-from pycluster.supervisor.look.slot_ranges import parse_slots, slot_text
-from pycluster.supervisor.slots.slot_change import open_change
+from pycluster.supervisor.look.slot_ranges import format_slots, parse_slots
+from pycluster.supervisor.slots.slot_change import open_resharding
 
 
 @click.command("move-slots")
@@ -41,17 +41,19 @@ def move_slots(*, slots: tuple[str, ...], node: str, path: Path, as_json: bool) 
     """
     ignore_hangup()
     wanted = parse_slots(slots)
-    change, _config = open_change(path)
+    change, _config = open_resharding(path)
     target = shard_of(node, change.shards)
     transfers = plan_transfers(wanted, target, change.shards)
     slot_args = " ".join(slots)
-    moved = change.carry_out(transfers, again=command_words(f"move-slots {slot_args} --to {node}", path))
+    moved = change.execute(
+        transfers, resume_command=format_command(f"move-slots {slot_args} --to {node}", path)
+    )
     if as_json:
         click.echo(change.to_plain(transfers, moved=moved))
     elif moved:
-        click.echo(f"{target.primary} now owns {slot_text(wanted)}")
+        click.echo(f"{target.primary} now owns {format_slots(wanted)}")
     else:
-        click.echo(f"{target.primary} already owns {slot_text(wanted)}")
+        click.echo(f"{target.primary} already owns {format_slots(wanted)}")
 
 
 def plan_transfers(
@@ -61,14 +63,14 @@ def plan_transfers(
     unassigned slots.
     """
     slots = {slot for each in wanted for slot in each}
-    held = {shard.shard_id: {slot for each in shard.slots for slot in each} & slots for shard in shards}
-    if unassigned := slots.difference(*held.values()):
-        whose = "belongs" if len(unassigned) == 1 else "belong"
+    owned = {shard.shard_id: {slot for each in shard.slots for slot in each} & slots for shard in shards}
+    if unassigned := slots.difference(*owned.values()):
+        verb = "belongs" if len(unassigned) == 1 else "belong"
         raise InputError(
-            f"{slot_text(compress(unassigned))} {whose} to no shard: assign slots with CLUSTER ADDSLOTS"
+            f"{format_slots(compress(unassigned))} {verb} to no shard: assign slots with CLUSTER ADDSLOTS"
         )
     return tuple(
         Transfer(source=shard_id, target=target.shard_id, slots=compress(taken))
-        for shard_id, taken in held.items()
+        for shard_id, taken in owned.items()
         if taken and shard_id != target.shard_id
     )

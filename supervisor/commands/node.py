@@ -17,8 +17,12 @@ from pycluster.supervisor.commands.option_words import parse_options
 from pycluster.supervisor.commands.options import read_bind
 from pycluster.supervisor.commands.settings_command import SettingsCommand
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
-from pycluster.supervisor.settings.open_users import note_on_strangers, open_users, outside_addresses
-from pycluster.supervisor.settings.settings import check_settings, saving_defaults, with_whole_sizes
+from pycluster.supervisor.settings.open_users import (
+    external_addresses,
+    open_access_warning,
+    passwordless_users,
+)
+from pycluster.supervisor.settings.settings import check_settings, normalize_units, saving_defaults
 
 log = logging.getLogger(__name__)
 
@@ -89,8 +93,8 @@ def node(
       pycluster node
       pycluster node --port 6380 --maxmemory 100mb --save ""
     """
-    settings = with_whole_sizes(pop_secrets_from_env() | parse_options(options))
-    primary = _take_primary(settings)
+    settings = normalize_units(pop_secrets_from_env() | parse_options(options))
+    primary = _pop_replicaof(settings)
     level = settings.get("loglevel", "notice").lower()
     # Resolve relative paths now, because the node changes its working directory.
     for name in PATH_SETTINGS:
@@ -120,7 +124,7 @@ def node(
         raise InputError(f"directory {path} does not exist")
     log_file = settings.get("logfile", "")
     if log_file:
-        _keep_own_words()
+        _preserve_stderr()
     try:
         logs.setup(
             "node",
@@ -133,7 +137,9 @@ def node(
     except OSError as exc:
         raise file_error(f"cannot write {log_file}", exc) from exc
 
-    if note := note_on_strangers(outside_addresses(bind), open_users(settings), "--requirepass-file FILE"):
+    if note := open_access_warning(
+        external_addresses(bind), passwordless_users(settings), "--requirepass-file FILE"
+    ):
         log.warning("%s", note)
 
     from pycluster.node._engine import EngineError
@@ -171,7 +177,7 @@ def _check_process_options(settings: dict[str, str], level: str) -> None:
             raise InputError(f"--{name} {value} is not supported: a node always runs in the foreground")
 
 
-def _take_primary(settings: dict[str, str]) -> tuple[str, int] | None:
+def _pop_replicaof(settings: dict[str, str]) -> tuple[str, int] | None:
     """Remove `--replicaof HOST PORT` from `settings` and return the address, if any. Raise `InputError` if it
     is malformed.
     """
@@ -184,7 +190,7 @@ def _take_primary(settings: dict[str, str]) -> tuple[str, int] | None:
     return args[0], int(args[1])
 
 
-def _keep_own_words() -> None:
+def _preserve_stderr() -> None:
     """Duplicate standard error, so that this command's own messages still reach the user.
 
     Descriptor 2 is later redirected to the log file, to capture the engine's messages.

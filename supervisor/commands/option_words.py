@@ -16,14 +16,14 @@ STRAY = ""
 
 
 @attrs.frozen
-class GivenOption:
+class ParsedOption:
     """A command-line option: its lowercase name without dashes, and its values."""
 
     name: str
     values: list[str] = attrs.field(factory=list)
 
 
-def read_words(args: Sequence[str], *, flags: Collection[str] = ()) -> list[GivenOption]:
+def split_options(args: Sequence[str], *, flags: Collection[str] = ()) -> list[ParsedOption]:
     """Parse `--name value ...` like redis-server: all arguments up to the next option are values.
 
     The first argument after a name is always a value, even if it starts with a dash, as a password may. The
@@ -40,31 +40,31 @@ def read_words(args: Sequence[str], *, flags: Collection[str] = ()) -> list[Give
     Raises:
         InputError: quotes are unbalanced.
     """
-    options: list[GivenOption] = []
-    waits = False
+    options: list[ParsedOption] = []
+    expects_value = False
     for arg in args:
-        if waits:
-            waits = False
+        if expects_value:
+            expects_value = False
             if options[-1].name != "save" or not arg.startswith("--"):
                 options[-1].values.append(arg)
                 continue
             options[-1].values.append("")
         if arg.startswith("--") and len(arg) > 2:
-            options.append(_read_name(arg))
-            waits = not options[-1].values and options[-1].name not in flags
+            options.append(_parse_option_name(arg))
+            expects_value = not options[-1].values and options[-1].name not in flags
         elif len(arg) == 2 and arg[0] == "-" and arg[1] in flags:
-            options.append(GivenOption(arg[1]))
+            options.append(ParsedOption(arg[1]))
         elif arg != "--":
             if not options or options[-1].name in flags:
-                options.append(GivenOption(STRAY))
+                options.append(ParsedOption(STRAY))
             options[-1].values.append(arg)
-    if waits and options[-1].name == "save":
+    if expects_value and options[-1].name == "save":
         options[-1].values.append("")
     return options
 
 
 def parse_options(args: Sequence[str]) -> dict[str, str]:
-    """Parse command-line settings into a dict by name (see `read_words`).
+    """Parse command-line settings into a dict by name (see `split_options`).
 
     Multiple values (`--save 900 1`) are joined with spaces. If an option is repeated, the last value wins,
     except that the settings in `CUMULATIVE_SETTINGS` accumulate.
@@ -73,7 +73,7 @@ def parse_options(args: Sequence[str]) -> dict[str, str]:
         InputError: an argument belongs to no option, or an option has no value.
     """
     settings: dict[str, str] = {}
-    for option in read_words(args):
+    for option in split_options(args):
         if option.name == STRAY:
             raise unexpected_argument(option.values[0])
         if not option.values:
@@ -119,13 +119,13 @@ def unexpected_argument(arg: str, names: Collection[str] = ()) -> InputError:
     return InputError(f"unexpected argument {arg!r}{hint or ': pass settings as --NAME VALUE'}")
 
 
-def _read_name(arg: str) -> GivenOption:
+def _parse_option_name(arg: str) -> ParsedOption:
     """Parse an option's first argument, which may also contain values."""
     name, *rest = arg[2:].split(maxsplit=1)
     start, equals, _ = name.partition("=")
     if equals:
-        return GivenOption(start.lower(), [arg[2:].partition("=")[2]])
+        return ParsedOption(start.lower(), [arg[2:].partition("=")[2]])
     try:
-        return GivenOption(name.lower(), shlex.split(rest[0]) if rest else [])
+        return ParsedOption(name.lower(), shlex.split(rest[0]) if rest else [])
     except ValueError as exc:
         raise InputError(f"--{name}: unbalanced quotes") from exc

@@ -32,12 +32,12 @@ class ClusterPath(click.Path):
         path = Path(value)
         try:
             files = (path, ClusterDirectory(path).config_file)
-            is_closed = any(each.exists() and not _can_read(each) for each in files)
+            is_denied = any(each.exists() and not _can_read(each) for each in files)
         except OSError:
             # The parent directory is not readable.
-            is_closed = True
-        if is_closed:
-            raise InputError(_why_closed(path.absolute()))
+            is_denied = True
+        if is_denied:
+            raise InputError(_access_denied_message(path.absolute()))
         return super().convert(value, param, ctx)
 
 
@@ -45,7 +45,7 @@ def _can_read(path: Path) -> bool:
     return os.access(path, os.R_OK | (os.X_OK if path.is_dir() else 0), effective_ids=True)
 
 
-def _why_closed(path: Path) -> str:
+def _access_denied_message(path: Path) -> str:
     from pycluster.supervisor.plan.machine import owner_of
 
     try:

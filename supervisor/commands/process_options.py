@@ -23,7 +23,7 @@ class ProcessOptions:
     notes: tuple[str, ...]
 
     @classmethod
-    def take_from(cls, settings: dict[str, str]) -> Self:
+    def pop_from(cls, settings: dict[str, str]) -> Self:
         """Remove the process options from `settings`. Raise `InputError` for an invalid value."""
         daemonize = settings.pop("daemonize", "no").lower()
         if daemonize not in ("yes", "no"):

@@ -8,11 +8,11 @@ import click
 from pycluster.cluster.care.spreading_primaries import ShardPlacement, balance_primaries
 from pycluster.cluster.charter.rebalancing import UNIFORM_COSTS, NoRecipientError, Transfer, rebalance
 from pycluster.runtime.output import ignore_hangup
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look.shards import Shard, ShardNode, ask_node, ask_shards, shard_of
-from pycluster.supervisor.slots.slot_change import SlotChange, open_change
+from pycluster.supervisor.look.shards import Shard, ShardNode, query_node, query_shards, shard_of
+from pycluster.supervisor.slots.slot_change import Resharding, open_resharding
 from pycluster.supervisor.slots.slot_costs import costs_of_keys, costs_of_load
 
 TOLERANCES = {"slots": 0.0, "keys": 0.02, "load": 0.1}
@@ -51,68 +51,70 @@ def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path:
       pycluster rebalance --weight 7000=2
     """
     ignore_hangup()
-    change, config = open_change(path)
+    change, config = open_resharding(path)
     transfers = _plan(change, by, weights)
     moved = 0
     if not dry_run:
         options = "".join(f" --weight {each}" for each in weights)
-        again = command_words(f"rebalance{'' if by == 'slots' else f' --by {by}'}{options}", path)
-        moved = change.carry_out(transfers, again=again)
+        resume_command = format_command(f"rebalance{'' if by == 'slots' else f' --by {by}'}{options}", path)
+        moved = change.execute(transfers, resume_command=resume_command)
     # A failover may have happened during the migration.
-    takeovers = _choose_takeovers(ask_shards(config) if moved else change.shards)
+    switchovers = _choose_switchovers(query_shards(config) if moved else change.shards)
     if not dry_run:
-        for node, _before in takeovers:
-            ask_node(node, [("CLUSTER", "FAILOVER")])
+        for node, _before in switchovers:
+            query_node(node, [("CLUSTER", "FAILOVER")])
     if as_json:
-        passed = {before.name: node.name for node, before in takeovers}
-        click.echo(change.to_plain(transfers, moved=moved, takeovers=passed))
+        promotions = {before.name: node.name for node, before in switchovers}
+        click.echo(change.to_plain(transfers, moved=moved, takeovers=promotions))
         return
-    for line in change.lines(transfers):
+    for line in change.format_plan(transfers):
         click.echo(line)
     count = sum(transfer.slot_count for transfer in transfers)
     if count:
         click.echo(f"would move {count} slots" if dry_run else f"moved {moved} slots")
-    elif not takeovers:
+    elif not switchovers:
         click.echo("the cluster is already balanced")
-    for node, before in takeovers:
+    for node, before in switchovers:
         click.echo(f"{node.name} {'would replace' if dry_run else 'replaces'} {before.name} as primary")
 
 
-def _choose_takeovers(shards: Sequence[Shard]) -> list[tuple[ShardNode, ShardNode]]:
-    """Plan switchovers with `plan_takeovers`, excluding replicas that have
+def _choose_switchovers(shards: Sequence[Shard]) -> list[tuple[ShardNode, ShardNode]]:
+    """Plan switchovers with `plan_switchovers`, excluding replicas that have
     `cluster-replica-no-failover` set.
     """
-    barred: set[str] = set()
+    excluded: set[str] = set()
     while True:
-        takeovers = plan_takeovers(shards, barred)
-        found = {node.node_id for node, _before in takeovers if _is_barred(node)}
+        switchovers = plan_switchovers(shards, excluded)
+        found = {node.node_id for node, _before in switchovers if _has_failover_disabled(node)}
         if not found:
-            return takeovers
-        barred |= found
+            return switchovers
+        excluded |= found
 
 
-def _is_barred(node: ShardNode) -> bool:
-    (reply,) = ask_node(node, [("CONFIG", "GET", "cluster-replica-no-failover")])
+def _has_failover_disabled(node: ShardNode) -> bool:
+    (reply,) = query_node(node, [("CONFIG", "GET", "cluster-replica-no-failover")])
     return isinstance(reply, list) and reply[-1:] == ["yes"]
 
 
-def plan_takeovers(shards: Sequence[Shard], barred: Container[str] = ()) -> list[tuple[ShardNode, ShardNode]]:
+def plan_switchovers(
+    shards: Sequence[Shard], excluded: Container[str] = ()
+) -> list[tuple[ShardNode, ShardNode]]:
     """Choose the replicas to promote to spread primaries over hosts. Return pairs of replica and current
     primary.
     """
-    led = [
+    placements = [
         ShardPlacement(
             shard_id=shard.shard_id,
             primary=shard.nodes[0].node_id,
             hosts={
                 node.node_id: node.host
                 for node in shard.nodes
-                if node is shard.nodes[0] or (node.is_up and node.node_id not in barred)
+                if node is shard.nodes[0] or (node.is_up and node.node_id not in excluded)
             },
         )
         for shard in shards
     ]
-    chosen = balance_primaries(led)
+    chosen = balance_primaries(placements)
     return [
         (node, shard.nodes[0])
         for shard in shards
@@ -121,8 +123,8 @@ def plan_takeovers(shards: Sequence[Shard], barred: Container[str] = ()) -> list
     ]
 
 
-def _plan(change: SlotChange, by: str, weights: Sequence[str]) -> tuple[Transfer, ...]:
-    chosen = dict(_weight(each, change) for each in weights)
+def _plan(change: Resharding, by: str, weights: Sequence[str]) -> tuple[Transfer, ...]:
+    chosen = dict(_parse_weight(each, change) for each in weights)
     costs = UNIFORM_COSTS
     if by == "keys":
         costs = costs_of_keys(change.keys)
@@ -134,7 +136,7 @@ def _plan(change: SlotChange, by: str, weights: Sequence[str]) -> tuple[Transfer
         raise InputError(f"{exc}: at least one --weight must be greater than 0") from exc
 
 
-def _weight(text: str, change: SlotChange) -> tuple[str, float]:
+def _parse_weight(text: str, change: Resharding) -> tuple[str, float]:
     name, equals, number = text.partition("=")
     try:
         weight = float(number)

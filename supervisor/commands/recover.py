@@ -9,20 +9,20 @@ from typing import TYPE_CHECKING
 import click
 
 from pycluster.runtime import clock
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
 from pycluster.supervisor.links import control
-from pycluster.supervisor.wording import few
+from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
     from pycluster.cluster.charter.charter import ClusterMap, HostRecord
 
 ID_DIGITS_MIN = 4
-LOOK_S = 0.02
-RELEASE_S = 30.0
+LEASE_POLL_INTERVAL_S = 0.02
+REMOVE_TIMEOUT_S = 30.0
 """Timeout for a request to the bus; longer than the bus needs for any reply."""
 
 
@@ -56,25 +56,25 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
     from pycluster.files.state_file import load
 
     directory, _config = open_cluster(path)
-    _state_file, memory = load(directory.path / STATE_NAME)
-    if not isinstance(memory, PersistentState) or len(memory.committed_map.hosts) == 1:
+    _state_file, state = load(directory.path / STATE_NAME)
+    if not isinstance(state, PersistentState) or len(state.committed_map.hosts) == 1:
         raise InputError("this cluster has no other hosts")
-    cluster_map = memory.committed_map
-    lost = list(dict.fromkeys(_host_named(name, cluster_map, memory.host_id) for name in names))
+    cluster_map = state.committed_map
+    lost = list(dict.fromkeys(_find_host(name, cluster_map, state.host_id) for name in names))
     remaining = {host.host_id for host in cluster_map.hosts} - {host.host_id for host in lost}
-    are_needed = not cluster_map.has_quorum(remaining)
-    is_decided = has_lease(directory.path, renewed=are_needed)
-    if not is_decided and not are_needed:
+    loses_quorum = not cluster_map.has_quorum(remaining)
+    has_quorum = has_lease(directory.path, renewed=loses_quorum)
+    if not has_quorum and not loses_quorum:
         raise InputError(
             "the remaining hosts can form a quorum without the lost ones: start them, or check the "
             "network between them"
         )
     for line in _consequences(cluster_map, lost):
         click.echo(line, err=True)
-    if is_decided:
+    if has_quorum:
         if not yes:
             click.confirm("Are these hosts permanently off?", abort=True, err=True)
-        _release(directory, lost)
+        _remove_hosts(directory, lost)
         return
     for shard in lost_shards(cluster_map, {host.host_id for host in lost}):
         click.echo(
@@ -82,7 +82,7 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
         )
     if not yes:
         click.confirm("Are these hosts off, and will they stay off?", abort=True, err=True)
-    _request(directory, path, [host.host_id for host in lost])
+    _force_recovery(directory, path, [host.host_id for host in lost])
     click.echo("recovered: this host is now the only voter")
 
 
@@ -97,29 +97,29 @@ def has_lease(path: Path, *, renewed: bool) -> bool:
     from pycluster.cluster.votes.leases import LEASE_MS
     from pycluster.files.lease_page import read_page
 
-    begun_ms = clock.boottime_ms()
+    started_ms = clock.boottime_ms()
     while (until_ms := read_page(path)[0]) is not None:
         if until_ms <= clock.boottime_ms():
             return False
-        if not renewed or until_ms > begun_ms + LEASE_MS:
+        if not renewed or until_ms > started_ms + LEASE_MS:
             break
-        time.sleep(LOOK_S)
+        time.sleep(LEASE_POLL_INTERVAL_S)
     return True
 
 
-def _release(directory: ClusterDirectory, lost: Sequence["HostRecord"]) -> None:
+def _remove_hosts(directory: ClusterDirectory, lost: Sequence["HostRecord"]) -> None:
     """Request that the coordinator remove the lost hosts."""
     import trio
 
     from pycluster.bus.runner.shared_lease import host_display_name
     from pycluster.cluster.messages.members import MembershipReply, RemoveHostRequest
-    from pycluster.supervisor.links.bus_watch import NoStatusError, ask
+    from pycluster.supervisor.links.bus_watch import NoStatusError, query_bus
 
     for host in lost:
         request = RemoveHostRequest(host_id=host.host_id)
         try:
             answer = trio.run(
-                partial(ask, directory.bus_socket, request, MembershipReply, timeout_s=RELEASE_S)
+                partial(query_bus, directory.bus_socket, request, MembershipReply, timeout_s=REMOVE_TIMEOUT_S)
             )
         except NoStatusError as exc:
             raise SupervisorError(f"the bus is not responding: {exc}") from exc
@@ -127,12 +127,12 @@ def _release(directory: ClusterDirectory, lost: Sequence["HostRecord"]) -> None:
             raise SupervisorError(f"cannot remove host {host_display_name(host)}: {answer.problem}")
 
 
-def _request(directory: ClusterDirectory, path: Path, lost: Sequence[str]) -> None:
+def _force_recovery(directory: ClusterDirectory, path: Path, lost: Sequence[str]) -> None:
     try:
         control.request(directory.control_socket, {"t": "Recover", "lost": [*lost]})
     except NotRunningError as exc:
         raise SupervisorError(
-            f"no supervisor is running on this host: start one with `{command_words('up', path)}`"
+            f"no supervisor is running on this host: start one with `{format_command('up', path)}`"
         ) from exc
 
 
@@ -142,12 +142,12 @@ def _consequences(cluster_map: "ClusterMap", lost: Sequence["HostRecord"]) -> li
     lines = []
     for host in lost:
         nodes = [member.name for member in cluster_map.members if member.host_id == host.host_id]
-        which = f" and its nodes {', '.join(nodes)}" if nodes else ""
-        lines.append(f"host {host_display_name(host)}{which} will be removed from the cluster")
+        nodes_text = f" and its nodes {', '.join(nodes)}" if nodes else ""
+        lines.append(f"host {host_display_name(host)}{nodes_text} will be removed from the cluster")
     return lines
 
 
-def _host_named(name: str, cluster_map: "ClusterMap", host_id: str) -> "HostRecord":
+def _find_host(name: str, cluster_map: "ClusterMap", host_id: str) -> "HostRecord":
     """Find a host by address or id prefix. Raise `InputError` unless exactly one other host matches."""
     found = [
         host
@@ -158,9 +158,9 @@ def _host_named(name: str, cluster_map: "ClusterMap", host_id: str) -> "HostReco
     if len(found) != 1:
         from pycluster.bus.runner.shared_lease import host_display_name
 
-        known = few([host_display_name(host) for host in found or cluster_map.hosts])
-        what = "is ambiguous; it matches" if found else "matches no host; the hosts are"
-        raise InputError(f"--lost {name!r} {what} {known}")
+        known = join_truncated([host_display_name(host) for host in found or cluster_map.hosts])
+        problem = "is ambiguous; it matches" if found else "matches no host; the hosts are"
+        raise InputError(f"--lost {name!r} {problem} {known}")
     if found[0].host_id == host_id:
         raise InputError(f"--lost {name!r} is this host, which cannot remove itself")
     return found[0]

@@ -7,7 +7,7 @@ import click
 
 from pycluster.cluster.charter.rebalancing import plan_drain
 from pycluster.runtime.output import ignore_hangup
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_node
 from pycluster.supervisor.directory.opening import open_cluster
@@ -15,10 +15,10 @@ from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import NotRunningError, SupervisorError
 from pycluster.supervisor.links import control
 from pycluster.supervisor.look.shards import shard_of
-from pycluster.supervisor.plan.departures import plan_departure
+from pycluster.supervisor.plan.departures import plan_removal
 from pycluster.supervisor.processes.stopping import disk_problem
-from pycluster.supervisor.slots.slot_change import SlotChange
-from pycluster.supervisor.wording import listed
+from pycluster.supervisor.slots.slot_change import Resharding
+from pycluster.supervisor.wording import join_with_and
 
 
 @click.command("remove-node")
@@ -41,20 +41,20 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
     ignore_hangup()
     directory, config = open_cluster(path)
     plan = config.node(node)
-    again, moved_count = command_words(f"remove-node {node}{' --force' if force else ''}", path), 0
-    with control.supervisor_needed(path, "nodes cannot be removed"):
+    resume_command, moved_count = format_command(f"remove-node {node}{' --force' if force else ''}", path), 0
+    with control.require_supervisor(path, "nodes cannot be removed"):
         control.request(directory.control_socket, {"t": "Ping"})
         # The removal is planned again after the migration. Planning it now reports errors before any slot
         # moves.
         cluster_map = load_cluster_map(directory)
-        plan_departure(config, cluster_map, plan, is_forced=force)
+        plan_removal(config, cluster_map, plan, is_forced=force)
         if any(shard.slots for shard in cluster_map.shards if shard.primary_id == plan.node_id):
-            change = SlotChange.begin(directory, config)
+            change = Resharding.begin(directory, config)
             if problem := disk_problem(directory.path):
                 raise SupervisorError(f"{problem}; no slots were moved")
             leaving = shard_of(plan.node_id, change.shards).shard_id
             transfers = plan_drain(change.weighted_shards(), [leaving])
-            moved_count = change.carry_out(transfers, again=again)
+            moved_count = change.execute(transfers, resume_command=resume_command)
         request = {"t": "RemoveNode", "node": plan.node_id, "is_forced": force}
         try:
             reply = control.request(directory.control_socket, request)
@@ -65,11 +65,13 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
                 raise
             raise SupervisorError(
                 f"moved {moved_count} slots, but could not remove {plan.name}: {exc}; retry with "
-                f"`{again}`, or give it slots again with `{command_words('rebalance', path)}`"
+                f"`{resume_command}`, or give it slots again with `{format_command('rebalance', path)}`"
             ) from exc
     if as_json:
         click.echo(json.dumps({"left": reply["left"], "moved": reply["moved"]}))
         return
-    click.echo(f"{listed(reply['left'])} {'has' if len(reply['left']) == 1 else 'have'} left the cluster")
+    click.echo(
+        f"{join_with_and(reply['left'])} {'has' if len(reply['left']) == 1 else 'have'} left the cluster"
+    )
     for replica, primary in reply["moved"].items():
         click.echo(f"{replica} now replicates {primary}")

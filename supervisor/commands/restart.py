@@ -6,16 +6,16 @@ from pathlib import Path
 import click
 
 from pycluster.runtime.output import ignore_hangup
-from pycluster.supervisor.advice import notes_on_writes
+from pycluster.supervisor.advice import ack_warnings
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_node
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.directory.state import load_memory, replicas_of_all
+from pycluster.supervisor.directory.state import load_persistent_state, min_replica_count
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.links import control
-from pycluster.supervisor.settings.settings import check_together
+from pycluster.supervisor.settings.settings import check_combination
 
 
 @click.command()
@@ -63,42 +63,46 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
     if not (config.nodes or rolling):
         raise InputError("a witness has no nodes; restart it with `restart --rolling`")
     try:
-        check_together(config.settings)
+        check_combination(config.settings)
     except InputError as exc:
         raise InputError(
             f"restart refused, because the nodes would fail to start with the current settings: {exc}"
         ) from exc
-    for note in notes_on_writes(config, replicas_of_all(directory, config)):
-        click.echo(note, err=True)
+    for warn in ack_warnings(config, min_replica_count(directory, config)):
+        click.echo(warn, err=True)
     if node is not None:
         plan = config.node(node)
-        with control.supervisor_needed(path, f"{plan.name} cannot be restarted"):
+        with control.require_supervisor(path, f"{plan.name} cannot be restarted"):
             request = {"t": "Restart", "node": plan.node_id, "force": force}
             reply = control.request(directory.control_socket, request)
         click.echo(f"{plan.name} restarted")
         if problem := reply.get("problem"):
             raise SupervisorError(problem)
         return
-    with control.supervisor_needed(path, "this cluster cannot be restarted"):
-        _roll(directory, config, all_hosts=all_hosts)
+    with control.require_supervisor(path, "this cluster cannot be restarted"):
+        _rolling_restart(directory, config, all_hosts=all_hosts)
 
 
-def _roll(directory: ClusterDirectory, config: ClusterConfig, *, all_hosts: bool) -> None:
+def _rolling_restart(directory: ClusterDirectory, config: ClusterConfig, *, all_hosts: bool) -> None:
     """Perform a rolling restart of this host and, with `all_hosts`, of the others. Each uses its installed
     version.
     """
-    from pycluster.supervisor.renewal.all_hosts import others_in_order, restart_hosts, tell_by_bus
-    from pycluster.supervisor.renewal.renewal import renew_host
-    from pycluster.supervisor.renewal.replacement import look_around
-    from pycluster.supervisor.renewal.rolling import wait_until_whole
+    from pycluster.supervisor.renewal.all_hosts import (
+        other_hosts_in_restart_order,
+        restart_hosts,
+        send_via_bus,
+    )
+    from pycluster.supervisor.renewal.renewal import rolling_restart_host
+    from pycluster.supervisor.renewal.replacement import collect_cluster_state
+    from pycluster.supervisor.renewal.rolling import wait_until_healthy
 
-    note = partial(click.echo, err=True)
-    renew_host(directory, config, click.echo, note)
+    warn = partial(click.echo, err=True)
+    rolling_restart_host(directory, config, click.echo, warn)
     if all_hosts:
-        memory = load_memory(directory)
+        state = load_persistent_state(directory)
         restart_hosts(
-            others_in_order(memory.committed_map, memory.host_id),
-            partial(tell_by_bus, directory),
-            lambda: wait_until_whole(lambda: look_around(directory, config), note),
+            other_hosts_in_restart_order(state.committed_map, state.host_id),
+            partial(send_via_bus, directory),
+            lambda: wait_until_healthy(lambda: collect_cluster_state(directory, config), warn),
             click.echo,
         )

@@ -9,9 +9,9 @@ from pycluster.runtime.secret_settings import is_secret_file_option, read_secret
 from pycluster.runtime.user_lines import USERS, user_line
 from pycluster.supervisor.commands.option_words import (
     STRAY,
-    GivenOption,
+    ParsedOption,
     joined_values,
-    read_words,
+    split_options,
     unexpected_argument,
 )
 from pycluster.supervisor.errors import InputError
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
 # The command's own options that take multiple values, as settings do.
-SEVERAL_WORDS = frozenset({"bind"})
+MULTI_VALUE_OPTIONS = frozenset({"bind"})
 
-HAS_FILES = "pycluster.has_files"
+USED_CONFIG_FILE = "pycluster.has_files"
 """Key in the click context's `meta` that is set if options were read from a config file."""
 
 
@@ -50,7 +50,7 @@ class SettingsCommand(GroupedOptionsCommand):
         names = [name for name in own if len(name) > 1]
         own_args: list[str] = []
         settings: list[str] = []
-        for option in _with_files(read_words(args, flags=flags), own, ctx):
+        for option in _merge_config_files(split_options(args, flags=flags), own, ctx):
             name, values = option.name, option.values
             if name in ("help", "h"):
                 own_args = ["--help"]
@@ -70,7 +70,7 @@ class SettingsCommand(GroupedOptionsCommand):
                 value = user_line(values) if name == USERS else joined_values(name, values)
                 settings += [f"--{name}", value]
                 continue
-            if name in SEVERAL_WORDS:
+            if name in MULTI_VALUE_OPTIONS:
                 values = [" ".join(values)]
             if len(values) > 1:
                 raise unexpected_argument(values[1], names)
@@ -98,9 +98,9 @@ class SettingsCommand(GroupedOptionsCommand):
         }
 
 
-def _with_files(
-    given: Sequence[GivenOption], own: Mapping[str, click.Option], ctx: click.Context
-) -> list[GivenOption]:
+def _merge_config_files(
+    given: Sequence[ParsedOption], own: Mapping[str, click.Option], ctx: click.Context
+) -> list[ParsedOption]:
     """Return the config file options that the command line does not override, followed by the command-line
     options.
     """
@@ -110,12 +110,12 @@ def _with_files(
     # Imported lazily, as few invocations use config files.
     from pycluster.supervisor.commands.config_file import read_config_file
 
-    ctx.meta[HAS_FILES] = True
-    typed = [option for option in given if option not in files]
-    names = {option.name for option in typed}
-    found: list[GivenOption] = []
+    ctx.meta[USED_CONFIG_FILE] = True
+    from_command_line = [option for option in given if option not in files]
+    names = {option.name for option in from_command_line}
+    found: list[ParsedOption] = []
     for file in files:
         if len(file.values) != 1:
             raise InputError("--config takes exactly one file name")
         found += read_config_file(file.values[0], own, ctx)
-    return [*(option for option in found if option.name not in names), *typed]
+    return [*(option for option in found if option.name not in names), *from_command_line]

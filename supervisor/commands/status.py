@@ -14,28 +14,28 @@ from pycluster.cluster.slots import SLOT_COUNT, SlotRange, from_bitset, to_bitse
 from pycluster.runtime.client_sockets import are_own_sockets, socket_folder
 from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.processes import ProcessIdentity
-from pycluster.supervisor.advice import command_words, memcached_address, notes_on_writes
-from pycluster.supervisor.backups.schedule import last_problem
+from pycluster.supervisor.advice import ack_warnings, format_command, memcached_address
+from pycluster.supervisor.backups.schedule import last_backup_error
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.directory.state import replicas_of_all
+from pycluster.supervisor.directory.state import min_replica_count
 from pycluster.supervisor.errors import NoAnswerError, NotRunningError
 from pycluster.supervisor.links import control
-from pycluster.supervisor.links.probe import Target, ask_all
+from pycluster.supervisor.links.probe import Target, probe_nodes
 from pycluster.supervisor.look.history import (
     HISTORY_BYTES_MAX,
-    describe_death,
+    collect_history,
+    describe_crash,
     describe_loss,
-    past_of_all,
-    with_past,
+    with_history,
 )
-from pycluster.supervisor.look.host_notes import hosts_away, notes_on_hosts, others_needed
-from pycluster.supervisor.look.slot_ranges import slot_text
-from pycluster.supervisor.look.versions import known_versions, notes_on_versions
-from pycluster.supervisor.plan.exposure import notes_on_exposure
+from pycluster.supervisor.look.host_notes import describe_hosts, fenced_hosts, lease_problem
+from pycluster.supervisor.look.slot_ranges import format_slots
+from pycluster.supervisor.look.versions import known_versions, mixed_version_notes
+from pycluster.supervisor.plan.exposure import exposure_warnings
 from pycluster.supervisor.report.databases import LoadMeter, describe_database
 from pycluster.supervisor.report.node_replies import NodeReply
 from pycluster.supervisor.report.report import (
@@ -50,19 +50,19 @@ from pycluster.supervisor.report.report import (
     UsageMeter,
     WaitReport,
     node_reports,
-    reports_elsewhere,
+    remote_node_reports,
 )
 from pycluster.supervisor.report.table import (
     COLUMNS,
+    FAILOVER_COLUMNS,
     LIMIT_COLUMNS,
-    PAST_COLUMNS,
     REPLICATION_COLUMNS,
     USAGE_COLUMNS,
     table_lines,
     terminal_width,
 )
-from pycluster.supervisor.settings.tls_settings import notes_on_certificate
-from pycluster.supervisor.wording import few
+from pycluster.supervisor.settings.tls_settings import certificate_warnings
+from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
     from pycluster.cluster.messages.local import BusStatus
@@ -90,85 +90,89 @@ def status(*, path: Path, as_json: bool) -> None:
     if as_json:
         click.echo(json.dumps(report.to_plain(), indent=2))
     else:
-        up = command_words("up", path)
+        up = format_command("up", path)
         notes = [
-            *notes_on_writes(config, replicas_of_all(directory, config)),
-            *notes_on_slots(report, path),
+            *ack_warnings(config, min_replica_count(directory, config)),
+            *unassigned_slot_warnings(report, path),
             *missing_replica_warnings(report, config, path),
-            *notes_on_certificate(config.settings, has_hosts=bool(config.bus_port)),
-            *notes_on_exposure(directory, config),
-            *notes_on_hosts(directory, config, is_up=report.bus.pid is not None),
+            *certificate_warnings(config.settings, has_hosts=bool(config.bus_port)),
+            *exposure_warnings(directory, config),
+            *describe_hosts(directory, config, is_up=report.bus.pid is not None),
         ]
         click.echo(status_text(report, up=up, width=terminal_width(), notes=notes))
     sys.exit(0 if report.state == "ok" else 1)
 
 
-def notes_on_slots(report: ClusterReport, path: Path) -> list[str]:
+def unassigned_slot_warnings(report: ClusterReport, path: Path) -> list[str]:
     """Warn about unassigned slots, unless no slot is assigned at all."""
-    everywhere = (*report.nodes, *report.elsewhere)
-    owned = to_bitset(SlotRange(start, end) for node in everywhere for start, end in node.slots)
+    all_nodes = (*report.nodes, *report.elsewhere)
+    owned = to_bitset(SlotRange(start, end) for node in all_nodes for start, end in node.slots)
     free = from_bitset(((1 << SLOT_COUNT) - 1) & ~owned)
     if not owned or not free:
         return []
-    return [f"{slot_text(free)}: not assigned to any shard; run `{command_words('doctor', path)}` for a fix"]
+    return [
+        f"{format_slots(free)}: not assigned to any shard; run `{format_command('doctor', path)}` for a fix"
+    ]
 
 
 def missing_replica_warnings(report: ClusterReport, config: ClusterConfig, path: Path) -> list[str]:
     """Warn about primaries without a replica, in a cluster that was created with replicas."""
     replicated = {node.primary for node in (*report.nodes, *report.elsewhere) if node.role == "replica"}
-    alone = [
+    unreplicated = [
         node.name
         for node in report.nodes
         if node.role == "primary" and (node.slots or node.plain_port) and node.name not in replicated
     ]
     # An unresponsive node may be the missing replica, and is reported separately.
-    if not alone or not config.replicas or any(node.role is None for node in report.nodes):
+    if not unreplicated or not config.replicas or any(node.role is None for node in report.nodes):
         return []
-    command = command_words("add-node", path)
-    return [f"{few(alone)}: no replica; add one with `{command} --replica-of {alone[0]}`"]
+    command = format_command("add-node", path)
+    return [
+        f"{join_truncated(unreplicated)}: no replica; add one with `{command} --replica-of {unreplicated[0]}`"
+    ]
 
 
 def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> ClusterReport:
     """Collect the cluster's current state, its unavailable shards and its failover history."""
-    report = _present_report(directory, config)
-    bus = None if report.bus.pid is None else _ask_bus(directory, with_nodes=bool(config.bus_port))
+    report = _current_report(directory, config)
+    bus = None if report.bus.pid is None else _query_bus(directory, with_nodes=bool(config.bus_port))
     if bus is not None and bus.nodes:
         from pycluster.supervisor.report.remote_nodes import with_remote_nodes
 
         leaving = {plan.node_id for plan in config.nodes if plan.is_leaving}
         records = [each.record for each in bus.nodes if each.record.node_id not in leaving]
         report = with_remote_nodes(report, records)
-    past = past_of_all(directory, bytes_max=HISTORY_BYTES_MAX, asks_voters=True)
-    known = with_past((*report.nodes, *report.elsewhere), past.passages)
+    history = collect_history(directory, bytes_max=HISTORY_BYTES_MAX, voters_only=True)
+    known = with_history((*report.nodes, *report.elsewhere), history.failovers)
     has_sockets = are_own_sockets(directory.path, {node.port: node.pid for node in report.nodes})
     return attrs.evolve(
         report,
         nodes=known[: len(report.nodes)],
         elsewhere=known[len(report.nodes) :],
-        waits=_waits(bus) if bus else (),
+        waits=_unavailable_shards(bus) if bus else (),
         replication_stalls=tuple(map(str, bus.stalls)) if bus else (),
         versions=known_versions(directory, config),
-        backup_problem=last_problem(directory.path, config.cluster_id),
-        hosts_away=hosts_away(directory) if config.bus_port else (),
+        backup_problem=last_backup_error(directory.path, config.cluster_id),
+        hosts_away=fenced_hosts(directory) if config.bus_port else (),
         unix_sockets=str(socket_folder(directory.path)) if has_sockets else "",
     )
 
 
-def _ask_bus(directory: ClusterDirectory, *, with_nodes: bool) -> "BusStatus | None":
+def _query_bus(directory: ClusterDirectory, *, with_nodes: bool) -> "BusStatus | None":
     """Query the bus for its status. Return None if it does not respond."""
     import trio
 
     from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
-    from pycluster.supervisor.links.bus_watch import NoStatusError, ask
+    from pycluster.supervisor.links.bus_watch import NoStatusError, query_bus
 
     request = BusStatusRequest(with_nodes=with_nodes)
     try:
-        return trio.run(partial(ask, directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S))
+        return trio.run(partial(query_bus, directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S))
     except NoStatusError:
         return None
 
 
-def _waits(status: "BusStatus") -> tuple[WaitReport, ...]:
+def _unavailable_shards(status: "BusStatus") -> tuple[WaitReport, ...]:
     """Return the shards that cannot accept writes."""
     return tuple(
         WaitReport(slots=" ".join(map(str, each.slots)), waits_for=each.waits_for, plain_port=each.plain_port)
@@ -178,11 +182,11 @@ def _waits(status: "BusStatus") -> tuple[WaitReport, ...]:
     )
 
 
-def _present_report(directory: ClusterDirectory, config: ClusterConfig) -> ClusterReport:
+def _current_report(directory: ClusterDirectory, config: ClusterConfig) -> ClusterReport:
     """Return the supervisor's report or, if it is unavailable, build one by querying the processes
     directly.
     """
-    supervisor = adoption.living_supervisor(directory)
+    supervisor = adoption.running_supervisor(directory)
     # A suspended supervisor (Ctrl-Z) cannot respond, so do not wait for the timeout.
     if supervisor is None or not supervisor.is_suspended():
         try:
@@ -191,7 +195,7 @@ def _present_report(directory: ClusterDirectory, config: ClusterConfig) -> Clust
             supervisor = None
         except NoAnswerError:
             pass
-    return _report_without_supervisor(directory, config, silent=supervisor)
+    return _report_without_supervisor(directory, config, hung_supervisor=supervisor)
 
 
 def status_text(
@@ -214,20 +218,20 @@ def status_text(
     elif not report.nodes and report.bus.pid is not None:
         lines.append(f"witness, pid {report.bus.pid}: a voter without nodes")
     else:
-        outlook = (
+        purpose = (
             "to start the cluster"
             if report.state == "down"
             else "to adopt the running processes and restart the dead ones"
         )
-        lines.append(f"no supervisor, {bus}; run `{up}` {outlook}")
+        lines.append(f"no supervisor, {bus}; run `{up}` {purpose}")
     if report.unix_sockets:
         lines.append(f"Unix sockets for local clients: redis-cli -s {report.unix_sockets}/PORT.sock")
     # Omit the replication columns if there are no replicas.
     replication = REPLICATION_COLUMNS if any(node.primary for node in report.nodes) else ()
     # Omit the failover column if there has never been a failover.
-    past = PAST_COLUMNS if any(map(_took_over, (*report.nodes, *report.elsewhere))) else ()
+    history = FAILOVER_COLUMNS if any(map(_was_promoted, (*report.nodes, *report.elsewhere))) else ()
     limits = LIMIT_COLUMNS if any(node.maxmemory_bytes for node in report.nodes) else ()
-    columns = (*COLUMNS, *replication, *past, *limits, *USAGE_COLUMNS)
+    columns = (*COLUMNS, *replication, *history, *limits, *USAGE_COLUMNS)
     problems = [*map(str, report.waits), *report.replication_stalls]
     problems += [
         f"{node.name} {node.disk_problem}; see its log for the cause"
@@ -242,34 +246,34 @@ def status_text(
     ]
     problems += [f"{node.name} {node.link_problem}" for node in report.nodes if node.link_problem]
     problems += [f"{node.name}: {node.trouble}" for node in report.nodes if node.trouble]
-    problems += [describe_death(node) for node in report.nodes if node.died_in]
+    problems += [describe_crash(node) for node in report.nodes if node.died_in]
     problems += [describe_loss(node) for node in (*report.nodes, *report.elsewhere) if node.lost_bytes]
     problems += [report.backup_problem] if report.backup_problem else []
-    problems += notes_on_versions(report.versions)
+    problems += mixed_version_notes(report.versions)
     problems += notes
     if nodes := (*report.nodes, *report.elsewhere):
         lines += ["", *table_lines(nodes, columns, width=width)]
     databases = [describe_database(node.plain_port, each) for node in report.nodes for each in node.databases]
     databases += [memcached_address(report.host, each) for each in report.memcached_ports]
-    for more in (databases, problems):
-        lines += ["", *more] if more else []
+    for section in (databases, problems):
+        lines += ["", *section] if section else []
     return "\n".join(map(escape_line, lines))
 
 
-def _took_over(node: NodeReport) -> bool:
+def _was_promoted(node: NodeReport) -> bool:
     return node.leads_because not in ("", "started")
 
 
 def _report_without_supervisor(
-    directory: ClusterDirectory, config: ClusterConfig, *, silent: ProcessIdentity | None
+    directory: ClusterDirectory, config: ClusterConfig, *, hung_supervisor: ProcessIdentity | None
 ) -> ClusterReport:
     meter = UsageMeter()
-    bus = adoption.living_bus(directory)
-    alive = adoption.living_nodes(directory, config)
-    hidden = adoption.out_of_sight(directory, config)
+    bus = adoption.running_bus(directory)
+    alive = adoption.running_nodes(directory, config)
+    hidden = adoption.in_other_namespace(directory, config)
     plans = [plan for plan in config.nodes if plan.node_id in alive or plan.name in hidden]
-    targets = [Target.to(config, plan) for plan in plans]
-    answers = dict(zip((plan.node_id for plan in plans), ask_all(targets), strict=True))
+    targets = [Target.for_local_node(config, plan) for plan in plans]
+    answers = dict(zip((plan.node_id for plan in plans), probe_nodes(targets), strict=True))
     node_replies: dict[str, NodeReply] = {}
     processes: dict[str, ProcessReport] = {}
     for plan in config.nodes:
@@ -286,12 +290,12 @@ def _report_without_supervisor(
         directory=str(directory.path),
         host=config.host,
         port=config.port,
-        supervisor_pid=silent.pid if silent else None,
-        supervisor_answers=silent is None,
+        supervisor_pid=hung_supervisor.pid if hung_supervisor else None,
+        supervisor_answers=hung_supervisor is None,
         bus=_process_report(bus, _bus_state(directory, config, bus), meter),
         nodes=node_reports(config, processes, node_replies, LoadMeter()),
-        elsewhere=reports_elsewhere(config, node_replies),
-        memcached_ports=config.open_to_memcached,
+        elsewhere=remote_node_reports(config, node_replies),
+        memcached_ports=config.open_memcached_ports,
     )
 
 
@@ -299,7 +303,7 @@ def _bus_state(directory: ClusterDirectory, config: ClusterConfig, bus: ProcessI
     if bus is None:
         return STOPPED
     # Only a witness is reported as cut off. On other hosts, the node states show a partition.
-    return CUT_OFF if not config.nodes and others_needed(directory) else SERVING
+    return CUT_OFF if not config.nodes and lease_problem(directory) else SERVING
 
 
 def _process_report(identity: ProcessIdentity | None, state: str, meter: UsageMeter) -> ProcessReport:

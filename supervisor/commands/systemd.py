@@ -13,11 +13,11 @@ import click
 from pycluster.runtime.redis_conf import quote
 from pycluster.runtime.secret_settings import SECRET_SETTINGS
 from pycluster.runtime.user_lines import USERS
-from pycluster.supervisor.commands.option_words import parse_options, read_words
+from pycluster.supervisor.commands.option_words import parse_options, split_options
 from pycluster.supervisor.errors import InputError
 
 # The long-running commands and their service types. `notify` is for those that signal readiness.
-NOTIFYING = {"up": "notify", "node": "notify", "witness": "exec"}
+SERVICE_TYPES = {"up": "notify", "node": "notify", "witness": "exec"}
 
 UNIT = """\
 [Unit]
@@ -68,28 +68,30 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
       pycluster systemd --user cache node --port 6379
     """
     name, *options = command or ("up",)
-    if name not in NOTIFYING:
+    if name not in SERVICE_TYPES:
         raise InputError(
-            f"cannot generate a unit for {name!r}: COMMAND must be one of {', '.join(NOTIFYING)}"
+            f"cannot generate a unit for {name!r}: COMMAND must be one of {', '.join(SERVICE_TYPES)}"
         )
-    check(name, options)
-    for note in (*notes_on_program(Path(sys.prefix)), *notes_on_secrets(name, options)):
+    validate_options(name, options)
+    for note in (*cache_warnings(Path(sys.prefix)), *password_warnings(name, options)):
         click.echo(note, err=True)
-    program, *arguments = own_program()
+    program, *arguments = program_args()
     folder = _directory_value(Path.cwd())
     click.echo(
         UNIT.format(
             description=f"pycluster {name} in {folder}",
-            type=NOTIFYING[name],
+            type=SERVICE_TYPES[name],
             user=_user_value(user),
             folder=folder,
-            command=" ".join([_program_word(program), *map(_quote_argument, [*arguments, name, *options])]),
+            command=" ".join(
+                [_quote_executable(program), *map(_quote_argument, [*arguments, name, *options])]
+            ),
         ),
         nl=False,
     )
 
 
-def check(name: str, options: list[str]) -> None:
+def validate_options(name: str, options: list[str]) -> None:
     """Validate the command's options without running it. Invalid options raise the command's own errors."""
     command = _command(name)
     with command.make_context(name, list(options)) as context:
@@ -102,7 +104,7 @@ def check(name: str, options: list[str]) -> None:
             command.invoke(context)
 
 
-def notes_on_program(environment: Path) -> list[str]:
+def cache_warnings(environment: Path) -> list[str]:
     """Warn if the Python environment is inside a cache directory, as with `uvx` and `pipx run`."""
     # Both tools mark their caches with this file. uv also puts one in every environment, so check only the
     # parents.
@@ -115,7 +117,7 @@ def notes_on_program(environment: Path) -> list[str]:
     ]
 
 
-def notes_on_secrets(name: str, options: list[str]) -> list[str]:
+def password_warnings(name: str, options: list[str]) -> list[str]:
     """Warn about each option that contains a password, as unit files are world-readable."""
     notes = []
     flags = [
@@ -124,20 +126,20 @@ def notes_on_secrets(name: str, options: list[str]) -> list[str]:
         if getattr(each, "is_flag", False)
         for word in each.opts
     ]
-    for option in read_words(options, flags=flags):
+    for option in split_options(options, flags=flags):
         if option.name in SECRET_SETTINGS and any(option.values):
-            other = "use an unencrypted key" if name == "witness" else f"use --{option.name}-file FILE"
+            alternative = "use an unencrypted key" if name == "witness" else f"use --{option.name}-file FILE"
         elif option.name == USERS and re.search(r"(^|[\s\"'])>", " ".join(option.values)):
-            other = "use #DIGEST instead of >PASSWORD, or --aclfile FILE"
+            alternative = "use #DIGEST instead of >PASSWORD, or --aclfile FILE"
         else:
             continue
         notes.append(
-            f"the unit contains the password of --{option.name}, and every user can read unit files: {other}"
+            f"the unit contains the password of --{option.name}, and every user can read unit files: {alternative}"
         )
     return notes
 
 
-def own_program() -> list[str]:
+def program_args() -> list[str]:
     """Return the command line that runs this installation from any directory."""
     installed = Path(sys.executable).with_name("pycluster")
     return [str(installed)] if os.access(installed, os.X_OK) else [sys.executable, "-m", "pycluster"]
@@ -174,7 +176,7 @@ def _user_value(user: str) -> str:
     return _escaped(user)
 
 
-def _program_word(path: str) -> str:
+def _quote_executable(path: str) -> str:
     """Format the executable of `ExecStart=`, where systemd expands no variables. Raise `InputError` if
     systemd would reject it.
     """

@@ -21,15 +21,15 @@ if TYPE_CHECKING:
 
     from pycluster.supervisor.figures.node_figures import NodeStats
     from pycluster.supervisor.figures.overview import Overview
-    from pycluster.supervisor.look.happenings import Happening
+    from pycluster.supervisor.look.happenings import ClusterEvent
 
-    Show = Callable[[Overview, tuple[Happening, ...]], None]
+    Show = Callable[[Overview, tuple[ClusterEvent, ...]], None]
 
 INTERVAL_S_DEFAULT = 1.0
 FIRST_INTERVAL_S = 0.5
 """Interval between the first two samples, from which the initial rates are computed."""
 NODE_TIMEOUT_S = 0.5
-EVENTS_KEPT = 20
+EVENTS_MAX = 20
 
 
 @click.command()
@@ -64,10 +64,10 @@ def top(*, path: Path, once: bool, as_json: bool, interval_s: float) -> None:
         trio.run(screen.run, partial(_refresh, directory, interval_s, screen.show, once=False))
         return
 
-    from pycluster.supervisor.commands.until_signal import until_signal
+    from pycluster.supervisor.commands.until_signal import run_until_signal
 
     show = _print_json if as_json else _print_text
-    trio.run(until_signal, partial(_refresh, directory, interval_s, show, once=once))
+    trio.run(run_until_signal, partial(_refresh, directory, interval_s, show, once=once))
 
 
 async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show", *, once: bool) -> None:
@@ -75,38 +75,38 @@ async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show",
     import trio
 
     # Imported lazily, as other commands do not need these modules.
-    from pycluster.supervisor.figures.gathering import Gatherer
+    from pycluster.supervisor.figures.gathering import Collector
     from pycluster.supervisor.figures.node_figures import StatsQuery
     from pycluster.supervisor.figures.overview import overview
-    from pycluster.supervisor.look.news import News
+    from pycluster.supervisor.look.news import EventWatcher
 
-    gatherer = Gatherer(directory, StatsQuery.brief, timeout_s=NODE_TIMEOUT_S, asks_others=True)
-    news = News(directory)
-    events: deque[Happening] = deque(maxlen=EVENTS_KEPT)
+    collector = Collector(directory, StatsQuery.brief, timeout_s=NODE_TIMEOUT_S, include_remote=True)
+    watcher = EventWatcher(directory)
+    events: deque[ClusterEvent] = deque(maxlen=EVENTS_MAX)
     before: dict[str, NodeStats] = {}
-    looked_ms, wait_s, is_first = clock.monotonic_ms(), FIRST_INTERVAL_S, True
+    sampled_ms, wait_s, is_first = clock.monotonic_ms(), FIRST_INTERVAL_S, True
     while True:
-        now = await gatherer.look()
+        sample = await collector.collect()
         now_ms = clock.monotonic_ms()
-        events.extend(await news.look())
+        events.extend(await watcher.poll())
         # If no node responds, there is no point in waiting for a second sample.
-        if not is_first or not any(answer.figures for answer in now.answers):
-            show(overview(before, now, (now_ms - looked_ms) / 1_000), tuple(events))
+        if not is_first or not any(answer.value for answer in sample.results):
+            show(overview(before, sample, (now_ms - sampled_ms) / 1_000), tuple(events))
             wait_s = interval_s
             if once:
                 return
-        before = {each.plan.node_id: each.figures for each in now.answers if each.figures}
-        looked_ms, is_first = now_ms, False
+        before = {each.plan.node_id: each.value for each in sample.results if each.value}
+        sampled_ms, is_first = now_ms, False
         await trio.sleep(wait_s)
 
 
-def _print_text(seen: "Overview", events: "tuple[Happening, ...]") -> None:
+def _print_text(summary: "Overview", events: "tuple[ClusterEvent, ...]") -> None:
     columns, height = shutil.get_terminal_size() if sys.stdout.isatty() else (1_000, 1_000)
     click.echo(
-        "\n".join(seen.lines([f"{each.time}  {each}" for each in events], width=columns, height=height))
+        "\n".join(summary.lines([f"{each.time}  {each}" for each in events], width=columns, height=height))
     )
 
 
-def _print_json(seen: "Overview", events: "tuple[Happening, ...]") -> None:
-    plain = {**seen.to_plain(), "events": [each.to_plain() for each in events]}
-    click.echo(json.dumps(plain, ensure_ascii=False))
+def _print_json(summary: "Overview", events: "tuple[ClusterEvent, ...]") -> None:
+    fields = {**summary.to_plain(), "events": [each.to_plain() for each in events]}
+    click.echo(json.dumps(fields, ensure_ascii=False))

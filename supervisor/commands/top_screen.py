@@ -9,10 +9,10 @@ from rich.live import Live
 from rich.text import Text
 
 from pycluster.supervisor.commands.keyboard import STDIN, Keyboard
-from pycluster.supervisor.commands.until_signal import until_signal
+from pycluster.supervisor.commands.until_signal import run_until_signal
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.figures.overview import Overview
-from pycluster.supervisor.look.happenings import Happening
+from pycluster.supervisor.look.happenings import ClusterEvent
 from pycluster.supervisor.terminal import Terminal
 
 
@@ -22,7 +22,7 @@ class TopScreen:
     def __init__(self) -> None:
         self._live = Live(console=Terminal(), screen=True, auto_refresh=False)
         self._keyboard = Keyboard() if os.isatty(STDIN) else None
-        self._shown: tuple[Overview, Sequence[Happening]] | None = None
+        self._shown: tuple[Overview, Sequence[ClusterEvent]] | None = None
 
     async def run(self, refresh: Callable[[], Awaitable[None]]) -> None:
         """Run `refresh` until `q` is pressed or a terminating signal arrives."""
@@ -42,20 +42,25 @@ class TopScreen:
             if errors:
                 raise errors[0]
 
-        await until_signal(
-            work, on_resize=self._draw, on_suspend=self._suspend, more_signals=(signal.SIGHUP, signal.SIGQUIT)
+        await run_until_signal(
+            work,
+            on_resize=self._draw,
+            on_suspend=self._suspend,
+            extra_signals=(signal.SIGHUP, signal.SIGQUIT),
         )
 
-    def show(self, seen: Overview, events: Sequence[Happening]) -> None:
+    def show(self, summary: Overview, events: Sequence[ClusterEvent]) -> None:
         """Replace the contents of the screen."""
-        self._shown = (seen, events)
+        self._shown = (summary, events)
         self._draw()
 
     def _draw(self) -> None:
         if self._shown is None or not self._live.is_started:
             return
-        (seen, events), size = self._shown, self._live.console.size
-        lines = seen.lines([f"{each.time}  {each}" for each in events], width=size.width, height=size.height)
+        (summary, events), size = self._shown, self._live.console.size
+        lines = summary.lines(
+            [f"{each.time}  {each}" for each in events], width=size.width, height=size.height
+        )
         self._live.update(Text("\n".join(lines), no_wrap=True), refresh=True)
 
     async def _cancel_on_quit(self, scope: trio.CancelScope) -> None:

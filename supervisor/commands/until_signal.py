@@ -8,14 +8,14 @@ import trio
 from pycluster.supervisor.errors import SupervisorError
 
 
-async def until_signal(
+async def run_until_signal(
     work: Callable[[], Awaitable[None]],
     *,
     on_resize: Callable[[], None] = lambda: None,
     on_suspend: Callable[[], None] | None = None,
-    more_signals: Collection[signal.Signals] = (),
+    extra_signals: Collection[signal.Signals] = (),
 ) -> None:
-    """Run `work` until it returns, or until SIGINT, SIGTERM or one of `more_signals` arrives.
+    """Run `work` until it returns, or until SIGINT, SIGTERM or one of `extra_signals` arrives.
 
     `on_suspend` replaces the default action of SIGTSTP (Ctrl-Z).
 
@@ -35,7 +35,7 @@ async def until_signal(
     handlers = {signal.SIGWINCH.value: on_resize}
     if on_suspend is not None:
         handlers[signal.SIGTSTP] = on_suspend
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, *more_signals, *handlers) as signals:
+    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, *extra_signals, *handlers) as signals:
         async with trio.open_nursery() as tasks:
             tasks.start_soon(do_work)
             async for signum in signals:

@@ -19,10 +19,10 @@ from pycluster.runtime.processes import ProcessIdentity
 from pycluster.runtime.secret_settings import pop_secrets_from_env
 from pycluster.runtime.service_manager import notify_ready
 from pycluster.runtime.user_lines import USERS
-from pycluster.supervisor.advice import command_words, notes_on_writes
+from pycluster.supervisor.advice import ack_warnings, format_command
 from pycluster.supervisor.backups.options import BackupOptions, backup_options
 from pycluster.supervisor.claiming.claim import Claim, claim
-from pycluster.supervisor.claiming.notes import describe_running_limits, say
+from pycluster.supervisor.claiming.notes import describe_running_limits, print_notes
 from pycluster.supervisor.commands.option_words import parse_options
 from pycluster.supervisor.commands.options import (
     YES_NO,
@@ -30,18 +30,18 @@ from pycluster.supervisor.commands.options import (
     tls_options,
 )
 from pycluster.supervisor.commands.process_options import ProcessOptions
-from pycluster.supervisor.commands.settings_command import HAS_FILES, SettingsCommand
+from pycluster.supervisor.commands.settings_command import USED_CONFIG_FILE, SettingsCommand
 from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import replicas_of_all
+from pycluster.supervisor.directory.state import min_replica_count
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.look.host_notes import notes_on_settings
-from pycluster.supervisor.plan.exposure import notes_on_exposure, notes_on_memcached, notes_on_password
+from pycluster.supervisor.look.host_notes import multi_host_warnings
+from pycluster.supervisor.plan.exposure import exposure_warnings, memcached_auth_notes, password_warnings
 from pycluster.supervisor.plan.host_options import HostOptions, read_secret
-from pycluster.supervisor.plan.machine import check_open_files, notes_on_memory, notes_on_owner
-from pycluster.supervisor.plan.ports import console_url, read_console_port
-from pycluster.supervisor.plan.start_users import notes_on_file
+from pycluster.supervisor.plan.machine import check_open_files, memory_warnings, ownership_warnings
+from pycluster.supervisor.plan.ports import console_url, parse_console_port
+from pycluster.supervisor.plan.start_users import config_file_user_notes
 from pycluster.supervisor.plan.up_options import (
     ACK_REPLICAS_MAX,
     NODES_DEFAULT,
@@ -50,12 +50,12 @@ from pycluster.supervisor.plan.up_options import (
     UpOptions,
 )
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
-from pycluster.supervisor.settings.memcached_ports import read_memcached_ports
-from pycluster.supervisor.settings.memory import read_cache, read_plain_ports, split_closed
-from pycluster.supervisor.settings.settings import MAXCLIENTS_DEFAULT, check_settings, with_whole_sizes
+from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
+from pycluster.supervisor.settings.memory import parse_cache, parse_plain_ports, split_closed
+from pycluster.supervisor.settings.settings import MAXCLIENTS_DEFAULT, check_settings, normalize_units
 from pycluster.supervisor.settings.tls_settings import client_files, with_absolute_files
-from pycluster.supervisor.tree.audience import Audience
-from pycluster.supervisor.wording import few
+from pycluster.supervisor.tree.audience import DisplayOptions
+from pycluster.supervisor.wording import join_truncated
 
 # The sections of `pycluster up --help`.
 OPTION_GROUPS = {
@@ -239,7 +239,7 @@ def up(
     """
     started_ms = clock.monotonic_ms()
     settings = pop_secrets_from_env() | parse_options(options)
-    process = ProcessOptions.take_from(settings)
+    process = ProcessOptions.pop_from(settings)
     detach = detach or process.detach
     named = {
         "maxmemory": maxmemory,
@@ -253,12 +253,12 @@ def up(
         "ack-replicas": None if ack_replicas is None else str(ack_replicas),
     }
     settings |= {name: value for name, value in named.items() if value is not None}
-    settings = with_absolute_files(with_whole_sizes(settings))
+    settings = with_absolute_files(normalize_units(settings))
     if aclfile := settings.get("aclfile"):
         # Resolve a relative path now, because each node runs in its own directory.
         settings["aclfile"] = str(Path(aclfile).absolute())
     wanted_ports, closed_ports = split_closed(plain_ports)
-    ports, for_memcached = read_plain_ports(wanted_ports), read_memcached_ports(memcached_ports)
+    ports, memcached = parse_plain_ports(wanted_ports), parse_memcached_ports(memcached_ports)
     up_options = UpOptions(
         nodes=nodes,
         replicas=replicas,
@@ -266,12 +266,12 @@ def up(
         bind=bind,
         log_format=log_format,
         metrics_port=metrics_port,
-        console=None if console_port is None else read_console_port(console_port),
+        console=None if console_port is None else parse_console_port(console_port),
         plain_ports=tuple(ports),
         closed_ports=closed_ports,
-        memcached_ports=for_memcached.ports,
-        port_settings={**ports, **for_memcached.settings},
-        cache=None if cache is None else read_cache(cache),
+        memcached_ports=memcached.ports,
+        port_settings={**ports, **memcached.settings},
+        cache=None if cache is None else parse_cache(cache),
         settings=settings,
         makes_certificates=makes_certificates,
         tls_names=tls_names,
@@ -284,7 +284,7 @@ def up(
         ),
     )
     if is_check:
-        _check(ClusterDirectory(path), up_options, BackupOptions(backup_dir, backup_every, backup_keep))
+        _validate(ClusterDirectory(path), up_options, BackupOptions(backup_dir, backup_every, backup_keep))
         return
     ignore_hangup()
     set_private_umask()
@@ -292,84 +292,84 @@ def up(
         click.echo(note, err=True)
     check_open_files()
     directory = ClusterDirectory(path)
-    for note in notes_on_owner(directory.path):
+    for note in ownership_warnings(directory.path):
         click.echo(note, err=True)
     backups = BackupOptions(backup_dir, backup_every, backup_keep)
-    if backups.are_given and backups.change_running(directory) and up_options == UpOptions():
+    if backups.any_given and backups.apply_to_running(directory) and up_options == UpOptions():
         return
     claimed = claim(
         directory,
         up_options,
-        may_be_up=lifeline is None,
+        allow_running=lifeline is None,
         rebuild_state=rebuild_state,
-        is_successor=is_successor,
+        is_replacement=is_successor,
         assume_yes=yes or lifeline is not None,
     )
     config = directory.load() if claimed is None else claimed.config
-    if _prints_to(directory.supervisor_log):
+    if _stdout_is(directory.supervisor_log):
         # This process replaced a daemonized supervisor. The logger already writes every line to the log file.
         sys.stdout = Path(os.devnull).open("w")  # noqa: SIM115 - it stays open
     elif config is not None:
         notes = [
-            *notes_on_settings(config),
-            *notes_on_memory(config),
-            *notes_on_exposure(directory, config),
+            *multi_host_warnings(config),
+            *memory_warnings(config),
+            *exposure_warnings(directory, config),
         ]
         if claimed is not None or settings.keys() & {"consistency", "ack-replicas"}:
-            notes += notes_on_writes(config, replicas_of_all(directory, config))
+            notes += ack_warnings(config, min_replica_count(directory, config))
         if settings.get("requirepass"):
-            notes += notes_on_password(config)
-        if for_memcached.ports or settings.keys() & {"requirepass", "aclfile", USERS}:
-            notes += notes_on_memcached(config)
-        if HAS_FILES in click.get_current_context().meta:
-            notes += notes_on_file(path, config, settings)
+            notes += password_warnings(config)
+        if memcached.ports or settings.keys() & {"requirepass", "aclfile", USERS}:
+            notes += memcached_auth_notes(config)
+        if USED_CONFIG_FILE in click.get_current_context().meta:
+            notes += config_file_user_notes(path, config, settings)
         for note in notes:
             click.echo(note, err=True)
     if claimed is None:
-        if config is not None and up_options.concerns_memory:
-            say(describe_running_limits(config))
+        if config is not None and up_options.affects_memory:
+            print_notes(describe_running_limits(config))
         return
-    if backups.are_given:
+    if backups.any_given:
         backups.applied_to(directory).store(directory.path)
-    audience = Audience(
+    audience = DisplayOptions(
         started_ms=started_ms,
-        look=command_words("status", path),
-        stop=command_words("down", path),
+        status_command=format_command("status", path),
+        stop_command=format_command("down", path),
         console=console_url(claimed.config),
         needs_password=bool(claimed.config.settings.get("requirepass")),
         tls_files=client_files(claimed.config.settings),
         metrics_port=claimed.config.metrics_port,
         maxclients=int(claimed.config.settings.get("maxclients", MAXCLIENTS_DEFAULT)),
         origin=claimed.describe_origin(),
-        stays=not detach,
+        is_foreground=not detach,
     )
     try:
-        on_serving = daemonize(directory.path, directory.supervisor_log) if detach else _say_ready
+        on_serving = daemonize(directory.path, directory.supervisor_log) if detach else _notify_ready
         with pid_file(process.pid_file):
             serve(claimed, audience, lifeline=lifeline, on_serving=on_serving, own_pid_file=process.pid_file)
     finally:
         claimed.lock.release()
 
 
-def _check(directory: ClusterDirectory, up_options: UpOptions, backups: BackupOptions) -> None:
+def _validate(directory: ClusterDirectory, up_options: UpOptions, backups: BackupOptions) -> None:
     """Raise `InputError` for options that a start would reject, without changing anything or contacting other
     hosts.
     """
     directory.check_socket_paths()
     # The cluster may belong to another user.
-    is_closed = os.access(directory.path, os.F_OK) and not os.access(directory.path, os.X_OK)
-    config = None if is_closed else directory.load()
+    is_denied = os.access(directory.path, os.F_OK) and not os.access(directory.path, os.X_OK)
+    config = None if is_denied else directory.load()
     if config is not None:
         up_options.applied_to(directory, config)
-    elif is_closed or up_options.hosts.join:
+    elif is_denied or up_options.hosts.join:
         check_settings(up_options.settings)
     else:
         up_options.new_config()
-    if backups.are_given and not is_closed:
+    if backups.any_given and not is_denied:
         backups.applied_to(directory)
 
 
-def _prints_to(log_file: Path) -> bool:
+def _stdout_is(log_file: Path) -> bool:
     """Return whether standard output is redirected to `log_file`."""
     try:
         return os.path.samestat(os.fstat(1), log_file.stat())
@@ -377,13 +377,13 @@ def _prints_to(log_file: Path) -> bool:
         return False
 
 
-def _say_ready(_is_well: bool) -> None:
+def _notify_ready(_is_healthy: bool) -> None:
     notify_ready()
 
 
 def serve(
     claimed: Claim,
-    audience: Audience,
+    audience: DisplayOptions,
     *,
     lifeline: int | None,
     on_serving: Callable[[bool], None] | None,
@@ -420,11 +420,11 @@ def serve(
     options = RunOptions(
         lifeline=lifeline,
         on_serving=on_serving,
-        keep_on_failure=bool(adoption.living_nodes(directory, config)),
+        keep_on_failure=bool(adoption.running_nodes(directory, config)),
         to_restart=claimed.to_restart,
-        missed=claimed.missed,
-        first_files=claimed.first_files,
-        is_refused=claimed.is_refused,
+        unapplied_settings=claimed.unapplied_settings,
+        initial_files=claimed.initial_files,
+        settings_rejected=claimed.settings_rejected,
     )
     logs.setup("supervisor", log_format=config.log_format, file=directory.supervisor_log)
     display = make_display(audience)
@@ -436,7 +436,7 @@ def serve(
         fork_server.close()
         sockets.close()
         remove_stale_sockets(directory.path)
-    if run.successor is not None:
-        run.successor.take_over(lifeline=lifeline, pid_file=own_pid_file)
+    if run.replacement is not None:
+        run.replacement.execute(lifeline=lifeline, pid_file=own_pid_file)
     if problems:
-        raise SupervisorError(f"stopped, but {few(problems)}")
+        raise SupervisorError(f"stopped, but {join_truncated(problems)}")

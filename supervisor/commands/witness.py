@@ -19,17 +19,17 @@ from pycluster.supervisor.commands.options import (
     host_options,
     tls_options,
 )
-from pycluster.supervisor.directory.adoption import bus_facts
+from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.own_certificate import make_certificate
+from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.plan.host_options import HostOptions, read_secret
-from pycluster.supervisor.plan.joining import Guest, move_in
+from pycluster.supervisor.plan.joining import JoiningHost, write_joined_state
 from pycluster.supervisor.plan.ports import check_bus_port
 from pycluster.supervisor.plan.up_options import UpOptions
-from pycluster.supervisor.renewal.successor import Successor
+from pycluster.supervisor.renewal.successor import ReexecCommand
 from pycluster.supervisor.settings.tls_settings import check_tls, with_absolute_files
 
 BUS_PORT_DEFAULT = 17_000
@@ -81,24 +81,26 @@ def witness(
     set_private_umask()
     directory = ClusterDirectory(path)
     directory.check_socket_paths()
-    before = directory.load()
+    stored_config = directory.load()
     # Only the first start reads the secret file; the user may have deleted it but kept the option.
-    secret = read_secret(secret_file) if before is None else ""
+    secret = read_secret(secret_file) if stored_config is None else ""
     given = {name.replace("_", "-"): value for name, value in tls.items() if value is not None}
     settings = with_absolute_files(given)
     up_options = HostOptions(join=join, secret=secret, bus_port=bus_port, announce_host=announce_host)
-    guest = None
-    if before is None:
-        directory.check_vacant()
-        guest = _arrive(up_options, bind or BIND_DEFAULT, settings, makes_certificate=makes_certificates)
-        config = _config_of(guest, up_options, bind or BIND_DEFAULT, settings)
-    elif before.nodes:
+    joiner = None
+    if stored_config is None:
+        directory.check_empty()
+        joiner = _contact_cluster(
+            up_options, bind or BIND_DEFAULT, settings, makes_certificate=makes_certificates
+        )
+        config = _witness_config(joiner, up_options, bind or BIND_DEFAULT, settings)
+    elif stored_config.nodes:
         raise InputError(
             f"{directory.path} belongs to a host with nodes: choose another directory for the witness "
             "with --dir"
         )
     else:
-        config = up_options.applied_to(before.with_settings(settings))
+        config = up_options.applied_to(stored_config.with_settings(settings))
         if bind is not None:
             config = attrs.evolve(config, bind=bind, host=main_host(bind))
     options = UpOptions(settings=settings, makes_certificates=makes_certificates, tls_names=tls_names)
@@ -112,15 +114,15 @@ def witness(
     if not lock.acquire():
         raise InputError(f"another witness is already running in {directory.path}")
     check_bus_port(config)
-    make_certificate(directory, config)
-    if guest is not None:
-        cluster_map, config = guest.join(config)
-        move_in(directory, config, cluster_map, guest.identity.host_id)
-    elif config != before:
+    ensure_certificate(directory, config)
+    if joiner is not None:
+        cluster_map, config = joiner.join(config)
+        write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
+    elif config != stored_config:
         directory.write(config)
     identity = ProcessIdentity.of(os.getpid())
     assert identity is not None, "a running process has a start time"
-    lock.write({**bus_facts(config), **release_record(), **identity.to_record()})
+    lock.write({**bus_startup_settings(config), **release_record(), **identity.to_record()})
     # Reap children automatically: one may exit after this process has exec'd a new version, which would not
     # wait for it.
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
@@ -140,39 +142,39 @@ def witness(
         )
     )
     if successor is not None:
-        Successor(words=successor.words, search_path=successor.search_path).take_over()
+        ReexecCommand(words=successor.words, search_path=successor.search_path).execute()
 
 
-def _arrive(
+def _contact_cluster(
     up_options: HostOptions, bind: str, settings: Mapping[str, str], *, makes_certificate: bool
-) -> Guest:
+) -> JoiningHost:
     """Fetch the state of the cluster to join. Raise `InputError` if this host cannot join it."""
     if not up_options.join:
         raise InputError("a new witness needs --join and --secret-file")
     port = BUS_PORT_DEFAULT if up_options.bus_port is None else up_options.bus_port
-    guest = attrs.evolve(up_options, bus_port=port).arrive(
+    joiner = attrs.evolve(up_options, bus_port=port).contact_cluster(
         main_host(bind), 0, settings, makes_certificate=makes_certificate
     )
-    assert guest is not None, "--join was given"
-    return guest
+    assert joiner is not None, "--join was given"
+    return joiner
 
 
-def _config_of(
-    guest: Guest, up_options: HostOptions, bind: str, settings: Mapping[str, str]
+def _witness_config(
+    joiner: JoiningHost, up_options: HostOptions, bind: str, settings: Mapping[str, str]
 ) -> ClusterConfig:
     """Build the configuration of a witness, which is that of a host without nodes."""
-    host, bus_host = main_host(bind), guest.identity.bus_host
+    host, bus_host = main_host(bind), joiner.identity.bus_host
     config = ClusterConfig(
-        cluster_id=guest.cluster.cluster_map.cluster_id,
-        secret=guest.cluster.secret,
+        cluster_id=joiner.cluster.cluster_map.cluster_id,
+        secret=joiner.cluster.secret,
         bus_secret=up_options.secret,
         host=host,
         bind=bind,
         port=0,
-        replicas=guest.cluster.replicas,
+        replicas=joiner.cluster.replicas,
         nodes=(),
-        settings=guest.settings(settings),
-        bus_port=guest.identity.bus_port,
+        settings=joiner.settings(settings),
+        bus_port=joiner.identity.bus_port,
         announce_host="" if bus_host == host else bus_host,
     )
-    return guest.with_certificate(config)
+    return joiner.with_certificate(config)

@@ -10,30 +10,30 @@ from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from importlib import resources
 
-from pycluster.supervisor.console.watch import Watch
+from pycluster.supervisor.console.watch import ClusterMonitor
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.web.credentials import Credentials
-from pycluster.supervisor.web.door import Door, Verdict
+from pycluster.supervisor.web.door import AuthResult, BasicAuth
 from pycluster.supervisor.web.http_server import Request, Response
 
 
-class Site:
+class ConsoleSite:
     """Serves the console page and its data.
 
     Args:
-        watch: Provides the cluster's stats.
+        monitor: Provides the cluster's stats.
         config: Returns the current cluster config.
-        door: Checks that a user may run INFO.
+        auth: Checks that a user may run INFO.
     """
 
-    def __init__(self, watch: Watch, config: Callable[[], ClusterConfig], door: Door) -> None:
-        self._watch = watch
-        self._door = door
+    def __init__(self, monitor: ClusterMonitor, config: Callable[[], ClusterConfig], auth: BasicAuth) -> None:
+        self._monitor = monitor
+        self._auth = auth
         self._config = config
         page = resources.files(__package__).joinpath("page.html").read_text(encoding="utf-8")
         self._page = page.encode()
         self._headers = {
-            "Content-Security-Policy": policy_of(page),
+            "Content-Security-Policy": content_security_policy(page),
             "Cache-Control": "no-store",
             "Cross-Origin-Resource-Policy": "same-origin",
             "Referrer-Policy": "no-referrer",
@@ -51,12 +51,12 @@ class Site:
         if request.path not in ("/", "/data"):
             return self._response(b"not found: the console is at /\n", status=HTTPStatus.NOT_FOUND)
         authorization = request.headers.get("authorization", "")
-        match await self._door.judge(authorization, is_local=request.is_local):
-            case Verdict.REFUSED:
+        match await self._auth.authorize(authorization, is_local=request.is_local):
+            case AuthResult.DENIED:
                 text = b"log in with the name and password of a user who may run INFO\n"
                 login = {"WWW-Authenticate": 'Basic realm="pycluster", charset="UTF-8"'}
                 return self._response(text, status=HTTPStatus.UNAUTHORIZED, **login)
-            case Verdict.UNKNOWN:
+            case AuthResult.UNKNOWN:
                 text = (
                     b"Cannot check your credentials, because no node is responding. Run `pycluster "
                     b"status` for details.\n"
@@ -71,9 +71,9 @@ class Site:
         return [socket.gethostname(), config.public_host, config.console_bind, *config.certificate_names]
 
     async def _data(self, authorization: str) -> bytes:
-        data = await self._watch.latest()
+        data = await self._monitor.latest()
         # Always send AUTH, or a remote node might derive the user from this host's TLS certificate.
-        data |= await self._watch.lists(Credentials.parse(authorization) or Credentials())
+        data |= await self._monitor.lists(Credentials.parse(authorization) or Credentials())
         return json.dumps(data, separators=(",", ":")).encode()
 
     def _response(
@@ -89,15 +89,15 @@ class Site:
         )
 
 
-def policy_of(page: str) -> str:
+def content_security_policy(page: str) -> str:
     """Return a Content-Security-Policy that allows only the page's own inline scripts and styles."""
     sources = {
         f"{kind}-src": " ".join(_digest(text) for text in re.findall(rf"<{tag}>(.*?)</{tag}>", page, re.S))
         for kind, tag in (("script", "script"), ("style", "style"))
     }
     allowed = {"default-src": "'none'", **sources, "connect-src": "'self'", "img-src": "data:"}
-    closed = dict.fromkeys(("base-uri", "form-action", "frame-ancestors"), "'none'")
-    return "; ".join(f"{name} {value}" for name, value in {**allowed, **closed}.items())
+    denied = dict.fromkeys(("base-uri", "form-action", "frame-ancestors"), "'none'")
+    return "; ".join(f"{name} {value}" for name, value in {**allowed, **denied}.items())
 
 
 def is_own_host(host: str, own_names: Iterable[str] = ()) -> bool:

@@ -6,9 +6,9 @@ from typing import Any
 
 import attrs
 
-from pycluster.supervisor.figures.gathering import Gathered
+from pycluster.supervisor.figures.gathering import Sample
 from pycluster.supervisor.figures.node_figures import NodeStats
-from pycluster.supervisor.figures.rates import Rates, calls_by_time, percentile
+from pycluster.supervisor.figures.rates import Rates, histogram_delta, percentile
 
 STEP_S = 10
 POINTS_MAX = 3_600 // STEP_S
@@ -33,35 +33,37 @@ class Point:
 
 
 def point_between(
-    before: Mapping[str, NodeStats], now: Gathered[NodeStats], seconds: float, *, unix_s: int
+    before: Mapping[str, NodeStats], now: Sample[NodeStats], seconds: float, *, unix_s: int
 ) -> Point:
     """Compute a point from two samples taken `seconds` apart. `before` holds the earlier stats by node id."""
     # Skip replicas, which only replay the commands of their primaries.
-    looks = [
-        (before.get(answer.plan.node_id), answer.figures)
-        for answer in now.answers
-        if answer.figures is not None and answer.figures.info.get("role") == "master"
+    samples = [
+        (before.get(answer.plan.node_id), answer.value)
+        for answer in now.results
+        if answer.value is not None and answer.value.info.get("role") == "master"
     ]
-    if not looks:
+    if not samples:
         return Point(unix_s=unix_s)
-    rates = [Rates.between(*look, seconds) for look in looks]
+    rates = [Rates.between(*sample, seconds) for sample in samples]
     reads = sum(each.reads_per_s for each in rates)
     hits = sum(each.reads_per_s * (each.hit_share or 0) for each in rates)
     calls: Counter[int] = Counter()
-    for earlier, later in looks:
-        same = earlier is not None and earlier.info.get("run_id") == later.info.get("run_id")
-        calls.update(calls_by_time(earlier.histograms if earlier and same else {}, later.histograms))
+    for earlier, later in samples:
+        same_process = earlier is not None and earlier.info.get("run_id") == later.info.get("run_id")
+        calls.update(
+            histogram_delta(earlier.histograms if earlier and same_process else {}, later.histograms)
+        )
     ascending = dict(sorted(calls.items()))
-    limits = [later.number("maxmemory") for _, later in looks]
+    limits = [later.number("maxmemory") for _, later in samples]
     return Point(
         unix_s=unix_s,
         ops_per_s=sum(each.ops_per_s for each in rates),
         hit_share=hits / reads if reads else None,
-        memory_bytes=sum(later.number("used_memory") for _, later in looks),
+        memory_bytes=sum(later.number("used_memory") for _, later in samples),
         p50_us=percentile(ascending, 0.5),
         p99_us=percentile(ascending, 0.99),
         maxmemory_bytes=sum(limits) if all(limits) else None,
-        keys=sum(later.keys_count for _, later in looks),
+        keys=sum(later.keys_count for _, later in samples),
         evictions_per_s=sum(each.evictions_per_s for each in rates),
     )
 

@@ -13,16 +13,16 @@ _STATES = {
 }
 
 
-def troubles(seen: Overview, *, has_supervisor: bool) -> Iterator[str]:
+def describe_problems(summary: Overview, *, has_supervisor: bool) -> Iterator[str]:
     """Yield each problem, most severe first: those that affect clients now, then latent ones."""
-    yield from seen.waits
-    owned = sum(row.slots for row in seen.rows if row.role == "primary")
-    has_slots = any(not row.plain_port for row in seen.rows)
-    if seen.bus_answers and has_slots and owned < SLOT_COUNT:
+    yield from summary.waits
+    owned = sum(row.slots for row in summary.rows if row.role == "primary")
+    has_slots = any(not row.plain_port for row in summary.rows)
+    if summary.bus_answers and has_slots and owned < SLOT_COUNT:
         yield f"{SLOT_COUNT - owned} slots have no owner"
-    yield from seen.replication_stalls
-    yield from (_of_node(row) for row in sorted(seen.rows, key=_is_replica) if row.state != OK)
-    if not seen.bus_answers:
+    yield from summary.replication_stalls
+    yield from (_describe_node(row) for row in sorted(summary.rows, key=_is_replica) if row.state != OK)
+    if not summary.bus_answers:
         yield "this host's bus is not responding: node roles are unknown and failover is unavailable"
     if not has_supervisor:
         yield (
@@ -31,7 +31,7 @@ def troubles(seen: Overview, *, has_supervisor: bool) -> Iterator[str]:
         )
 
 
-def _of_node(row: NodeRow) -> str:
+def _describe_node(row: NodeRow) -> str:
     state = _STATES.get(row.state)
     return f"{row.name} {state or row.problem}" + (f" ({row.problem})" if state and row.problem else "")
 

@@ -16,31 +16,31 @@ from pycluster.runtime import clock
 from pycluster.runtime.info import PARSE_ERRORS
 from pycluster.runtime.limited_log import LimitedLog
 from pycluster.supervisor.console.keyspaces import keyspaces
-from pycluster.supervisor.console.lists import ListsQuestion, big_keys, hot_keys, slow_calls
+from pycluster.supervisor.console.lists import ListsQuery, big_keys, hot_keys, slow_calls
 from pycluster.supervisor.console.timeline import STEP_S, Timeline, point_between
-from pycluster.supervisor.console.trouble import troubles
+from pycluster.supervisor.console.trouble import describe_problems
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.figures.gathering import Gathered, Gatherer, NodeLinks, endpoints
+from pycluster.supervisor.figures.gathering import Collector, NodeConnections, Sample, endpoints
 from pycluster.supervisor.figures.node_figures import NodeStats, StatsQuery
 from pycluster.supervisor.figures.overview import overview
-from pycluster.supervisor.look.happenings import Happening
-from pycluster.supervisor.look.news import News
+from pycluster.supervisor.look.happenings import ClusterEvent
+from pycluster.supervisor.look.news import EventWatcher
 from pycluster.supervisor.web.credentials import AsUser, Credentials
 
 log = logging.getLogger(__name__)
 
-LOOK_S = 2.0
-FIRST_LOOK_S = 0.5
+POLL_INTERVAL_S = 2.0
+FIRST_POLL_INTERVAL_S = 0.5
 """Delay between the first two samples, which are needed to compute the first rates."""
-READ_S = 10.0
+VIEWER_TIMEOUT_S = 10.0
 """The page counts as closed after this long without a request."""
 NODE_TIMEOUT_S = 1.0
-EVENTS_KEPT = 50
+EVENTS_MAX = 50
 
 
-class Watch:
+class ClusterMonitor:
     """Collects the data that the console page displays.
 
     Args:
@@ -49,47 +49,49 @@ class Watch:
 
     def __init__(self, directory: ClusterDirectory) -> None:
         self._directory = directory
-        self._figures = Gatherer(directory, StatsQuery.brief, timeout_s=NODE_TIMEOUT_S, asks_others=True)
-        self._user_links = NodeLinks(NODE_TIMEOUT_S)
+        self._collector = Collector(
+            directory, StatsQuery.brief, timeout_s=NODE_TIMEOUT_S, include_remote=True
+        )
+        self._user_links = NodeConnections(NODE_TIMEOUT_S)
         self._bus: BusStatus | None = None
-        self._news = News(directory)
-        self._events: deque[Happening] = deque(maxlen=EVENTS_KEPT)
+        self._event_reader = EventWatcher(directory)
+        self._events: deque[ClusterEvent] = deque(maxlen=EVENTS_MAX)
         self._timeline = Timeline()
-        self._before: tuple[float, Mapping[str, NodeStats]] | None = None
-        self._point_before: tuple[float, Mapping[str, NodeStats]] | None = None
-        self._seen: dict[str, Any] = {}
-        self._has_seen = trio.Event()
-        self._read_s = float("-inf")
-        self._reader = trio.Event()
-        self._complaints = LimitedLog(log)
+        self._previous_sample: tuple[float, Mapping[str, NodeStats]] | None = None
+        self._last_point_sample: tuple[float, Mapping[str, NodeStats]] | None = None
+        self._page_data: dict[str, Any] = {}
+        self._has_data = trio.Event()
+        self._last_request_s = float("-inf")
+        self._page_requested = trio.Event()
+        self._limited_log = LimitedLog(log)
 
     async def run(self) -> None:
         """Poll the cluster until cancelled."""
         while True:
             try:
-                await self._look()
+                await self._poll()
             except SupervisorError as exc:
-                self._complaints.warning("cannot poll the cluster: %s", exc)
+                self._limited_log.warning("cannot poll the cluster: %s", exc)
             except PARSE_ERRORS as exc:
                 # This process also serves `/ready`, so a malformed node reply must not crash it.
-                self._complaints.warning("cannot parse the nodes' replies: %r", exc)
-            if not self._has_seen.is_set():
-                await trio.sleep(FIRST_LOOK_S)
+                self._limited_log.warning("cannot parse the nodes' replies: %r", exc)
+            if not self._has_data.is_set():
+                await trio.sleep(FIRST_POLL_INTERVAL_S)
                 continue
-            if trio.current_time() - self._read_s < READ_S:
-                await trio.sleep(LOOK_S)
+            if trio.current_time() - self._last_request_s < VIEWER_TIMEOUT_S:
+                await trio.sleep(POLL_INTERVAL_S)
             else:
-                self._reader = trio.Event()
+                self._page_requested = trio.Event()
                 with trio.move_on_after(STEP_S):
-                    await self._reader.wait()
+                    await self._page_requested.wait()
 
     async def latest(self) -> dict[str, Any]:
         """Return the latest node stats, the events and the last hour of chart data."""
-        self._read_s = trio.current_time()
-        self._reader.set()
-        await self._has_seen.wait()
+        self._last_request_s = trio.current_time()
+        self._page_requested.set()
+        await self._has_data.wait()
         return {
-            **self._seen,
+            **self._page_data,
             "now_ms": clock.unix_ms(),
             "step_s": STEP_S,
             "points": self._timeline.to_plain(),
@@ -97,46 +99,46 @@ class Watch:
 
     async def lists(self, credentials: Credentials) -> dict[str, Any]:
         """Query the slow log and the hot and big keys as this user, so that each node applies its own ACL."""
-        config, question = self._figures.config, AsUser(credentials, ListsQuestion())
+        config, query = self._collector.config, AsUser(credentials, ListsQuery())
         nodes = endpoints(config, self._bus, as_member=False)
-        answers = await self._user_links.query(nodes, lambda _plan: question)
-        now = Gathered(config=config, answers=answers, bus=self._bus)
-        return {"slow": slow_calls(now), "hot": hot_keys(now), "big": big_keys(now)}
+        answers = await self._user_links.query(nodes, lambda _plan: query)
+        sample = Sample(config=config, results=answers, bus=self._bus)
+        return {"slow": slow_calls(sample), "hot": hot_keys(sample), "big": big_keys(sample)}
 
-    async def _look(self) -> None:
-        now, looked_s = await self._figures.look(), trio.current_time()
-        self._bus = now.bus
-        self._events.extend(await self._news.look())
-        stats = {each.plan.node_id: each.figures for each in now.answers if each.figures}
-        before, self._before = self._before, (looked_s, stats)
+    async def _poll(self) -> None:
+        sample, sampled_s = await self._collector.collect(), trio.current_time()
+        self._bus = sample.bus
+        self._events.extend(await self._event_reader.poll())
+        stats = {each.plan.node_id: each.value for each in sample.results if each.value}
+        before, self._previous_sample = self._previous_sample, (sampled_s, stats)
         if before is None:
-            self._point_before = self._before
+            self._last_point_sample = self._previous_sample
             if stats:
                 return
             # No node responded, so there is no point in waiting for a second sample.
-            before = self._before
-        seen = overview(before[1], now, looked_s - before[0])
-        has_supervisor = adoption.living_supervisor(self._directory) is not None
-        problems = list(troubles(seen, has_supervisor=has_supervisor))
-        self._seen = {
-            **seen.to_plain(),
-            "state": "degraded" if problems and seen.state == "ok" else seen.state,
+            before = self._previous_sample
+        summary = overview(before[1], sample, sampled_s - before[0])
+        has_supervisor = adoption.running_supervisor(self._directory) is not None
+        problems = list(describe_problems(summary, has_supervisor=has_supervisor))
+        self._page_data = {
+            **summary.to_plain(),
+            "state": "degraded" if problems and summary.state == "ok" else summary.state,
             "troubles": problems,
             "keyspaces": [
-                attrs.asdict(each) for each in keyspaces(seen.rows, now.config.caches_of_memcached)
+                attrs.asdict(each) for each in keyspaces(summary.rows, sample.config.memcached_only_ports)
             ],
-            "slots_of": _slots_of(now),
+            "slots_of": _slots_by_shard(sample),
             "events": [event_fields(each) for each in reversed(self._events)],
         }
-        self._has_seen.set()
-        point_s, point_stats = self._point_before or before
-        if looked_s - point_s >= STEP_S:
+        self._has_data.set()
+        point_s, point_stats = self._last_point_sample or before
+        if sampled_s - point_s >= STEP_S:
             unix_s = clock.unix_ms() // 1_000
-            self._timeline.add(point_between(point_stats, now, looked_s - point_s, unix_s=unix_s))
-            self._point_before = self._before
+            self._timeline.add(point_between(point_stats, sample, sampled_s - point_s, unix_s=unix_s))
+            self._last_point_sample = self._previous_sample
 
 
-def event_fields(event: Happening) -> dict[str, Any]:
+def event_fields(event: ClusterEvent) -> dict[str, Any]:
     """Serialize an event for the page, omitting quoted log lines and errors, which may contain keys and file
     names.
     """
@@ -144,7 +146,7 @@ def event_fields(event: Happening) -> dict[str, Any]:
     return {**event.to_plain(), "reason": reason}
 
 
-def _slots_of(now: Gathered[NodeStats]) -> dict[str, str]:
+def _slots_by_shard(sample: Sample[NodeStats]) -> dict[str, str]:
     """Map each shard id to its slot ranges."""
-    records = [each.record for each in now.bus.nodes] if now.bus else []
+    records = [each.record for each in sample.bus.nodes] if sample.bus else []
     return {each.shard_id: " ".join(map(str, each.slots)) for each in records if each.role is Role.PRIMARY}

@@ -14,47 +14,47 @@ from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked, read_record
-from pycluster.supervisor.directory.records import owner as owner
+from pycluster.supervisor.directory.records import lock_holder as lock_holder
 
 # Describes a process that holds a lock but is not visible from here.
-OUT_OF_SIGHT = "a process in another PID namespace (a container?)"
+OTHER_NAMESPACE = "a process in another PID namespace (a container?)"
 
 
 @attrs.frozen
-class LivingNode:
+class RunningNode:
     """A running node process and its `run_id`."""
 
     identity: ProcessIdentity
     run_id: str
 
 
-def living_node(directory: ClusterDirectory, plan: NodePlan) -> LivingNode | None:
+def running_node(directory: ClusterDirectory, plan: NodePlan) -> RunningNode | None:
     """Return the node's running process, regardless of which supervisor started it, or None."""
     path = directory.node_file(plan)
-    identity, record = owner(path), read_record(path)
+    identity, record = lock_holder(path), read_record(path)
     run_id = record.get("run_id")
     if identity is None or record.get("node_id") != plan.node_id or not isinstance(run_id, str):
         return None
-    return LivingNode(identity, run_id)
+    return RunningNode(identity, run_id)
 
 
-def living_nodes(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, LivingNode]:
+def running_nodes(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, RunningNode]:
     """Return the running nodes by node id."""
-    found = ((plan.node_id, living_node(directory, plan)) for plan in config.nodes)
+    found = ((plan.node_id, running_node(directory, plan)) for plan in config.nodes)
     return {node_id: node for node_id, node in found if node is not None}
 
 
-def living_bus(directory: ClusterDirectory) -> ProcessIdentity | None:
+def running_bus(directory: ClusterDirectory) -> ProcessIdentity | None:
     """Return the running bus process, or None."""
-    return owner(directory.bus_pid_file)
+    return lock_holder(directory.bus_pid_file)
 
 
-def living_relay(directory: ClusterDirectory) -> ProcessIdentity | None:
+def running_relay(directory: ClusterDirectory) -> ProcessIdentity | None:
     """Return the running relay process, or None."""
-    return owner(directory.relay_pid_file)
+    return lock_holder(directory.relay_pid_file)
 
 
-def bus_facts(config: ClusterConfig) -> dict[str, Any]:
+def bus_startup_settings(config: ClusterConfig) -> dict[str, Any]:
     """Return the settings that the bus receives at startup, in the form in which its pid record stores
     them.
     """
@@ -68,36 +68,36 @@ def bus_facts(config: ClusterConfig) -> dict[str, Any]:
     }
 
 
-def bus_follows(directory: ClusterDirectory, config: ClusterConfig) -> bool:
+def bus_is_current(directory: ClusterDirectory, config: ClusterConfig) -> bool:
     """True if the bus was started with the current settings. Settings missing from its record are taken as
     defaults, and missing rules as matching.
     """
-    record, facts = read_record(directory.bus_pid_file), bus_facts(config)
-    unsaid = {"rules": facts["rules"], "tls": {}, "place": ""}
-    return all(record.get(name, unsaid.get(name, [])) == fact for name, fact in facts.items())
+    record, expected = read_record(directory.bus_pid_file), bus_startup_settings(config)
+    defaults = {"rules": expected["rules"], "tls": {}, "place": ""}
+    return all(record.get(name, defaults.get(name, [])) == value for name, value in expected.items())
 
 
-def living_helpers(directory: ClusterDirectory) -> list[ProcessIdentity]:
+def running_helpers(directory: ClusterDirectory) -> list[ProcessIdentity]:
     """Return the running relay and metrics processes."""
-    found = map(owner, (directory.relay_pid_file, directory.metrics_pid_file))
+    found = map(lock_holder, (directory.relay_pid_file, directory.metrics_pid_file))
     return [identity for identity in found if identity is not None]
 
 
-def living_supervisor(directory: ClusterDirectory) -> ProcessIdentity | None:
+def running_supervisor(directory: ClusterDirectory) -> ProcessIdentity | None:
     """Return the running supervisor process, or None."""
-    return owner(directory.lock_file)
+    return lock_holder(directory.lock_file)
 
 
 def is_up(directory: ClusterDirectory, config: ClusterConfig) -> bool:
     """True if the supervisor, the bus or any node is running."""
     return (
-        living_supervisor(directory) is not None
-        or living_bus(directory) is not None
-        or bool(living_nodes(directory, config))
+        running_supervisor(directory) is not None
+        or running_bus(directory) is not None
+        or bool(running_nodes(directory, config))
     )
 
 
-def out_of_sight(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+def in_other_namespace(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Return the names of running processes that are invisible here because they are in another PID
     namespace.
     """
@@ -107,10 +107,10 @@ def out_of_sight(directory: ClusterDirectory, config: ClusterConfig) -> list[str
         "metrics": directory.metrics_pid_file,
     }
     records |= {plan.name: directory.node_file(plan) for plan in config.nodes}
-    return [name for name, path in records.items() if owner(path) is None and is_locked(path)]
+    return [name for name, path in records.items() if lock_holder(path) is None and is_locked(path)]
 
 
-def deleted(directory: ClusterDirectory) -> dict[str, ProcessIdentity]:
+def with_deleted_records(directory: ClusterDirectory) -> dict[str, ProcessIdentity]:
     """Return the running processes whose records were deleted from this directory, by record name."""
     prefix, suffix = f"{directory.path.resolve()}/", " (deleted)"
     helpers = (directory.relay_pid_file, directory.metrics_pid_file)

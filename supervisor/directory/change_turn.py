@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterator
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
 
-LOOK_S = 0.05
+POLL_INTERVAL_S = 0.05
 
 
 @contextlib.contextmanager
-def change_turn(directory: ClusterDirectory, on_wait: Callable[[], None]) -> Iterator[None]:
+def change_lock(directory: ClusterDirectory, on_wait: Callable[[], None]) -> Iterator[None]:
     """Hold the change lock for the duration of the context. If it is taken, call `on_wait` and block.
 
     Raises `OSError` if the lock file cannot be created.
@@ -20,7 +20,7 @@ def change_turn(directory: ClusterDirectory, on_wait: Callable[[], None]) -> Ite
     if not lock.acquire():
         on_wait()
         while not lock.acquire():
-            time.sleep(LOOK_S)
+            time.sleep(POLL_INTERVAL_S)
     try:
         yield
     finally:

@@ -19,11 +19,11 @@ from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.settings.settings import (
     STOP_WRITES,
     hash_passwords,
+    merge_partial_settings,
     saving_defaults,
-    with_other_parts,
 )
 from pycluster.supervisor.settings.users import with_users
-from pycluster.supervisor.wording import few
+from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
     from pycluster.cluster.charter.common_settings import ClusterSettings
@@ -33,7 +33,7 @@ TLS_AUTH_CLIENTS = "tls-auth-clients"
 
 def settings_by_port(settings: Mapping[Any, Mapping[str, str]]) -> dict[int, dict[str, str]]:
     """Convert the keys of per-port settings, which are strings in JSON, to port numbers."""
-    return {int(port): dict(own) for port, own in settings.items() if own}
+    return {int(port): dict(overrides) for port, overrides in settings.items() if overrides}
 
 
 @attrs.frozen(kw_only=True)
@@ -210,16 +210,16 @@ class ClusterConfig:
             )
             for node_id, port in zip(ids, ports, strict=True)
         )
-        return self._with((*self.nodes, *plans))
+        return self._replace_nodes((*self.nodes, *plans))
 
     def with_nodes(self, plans: Iterable[NodePlan]) -> Self:
         """Return a copy with these nodes added, replacing existing nodes with the same id."""
         changed = {plan.node_id: plan for plan in (*self.nodes, *plans)}
-        return self._with(changed.values())
+        return self._replace_nodes(changed.values())
 
     def without_nodes(self, node_ids: Collection[str]) -> Self:
         """Return a copy without the given nodes."""
-        return self._with(plan for plan in self.nodes if plan.node_id not in node_ids)
+        return self._replace_nodes(plan for plan in self.nodes if plan.node_id not in node_ids)
 
     def without_shards(self, plain_ports: Collection[int]) -> Self:
         """Return a copy without the configuration of these plain ports, after their shards and nodes were
@@ -231,10 +231,12 @@ class ClusterConfig:
             memcached_ports=tuple(
                 each for each in self.memcached_ports if each.plain_port not in plain_ports
             ),
-            port_settings={port: own for port, own in self.port_settings.items() if port not in plain_ports},
+            port_settings={
+                port: overrides for port, overrides in self.port_settings.items() if port not in plain_ports
+            },
         )
 
-    def _with(self, plans: Iterable[NodePlan]) -> Self:
+    def _replace_nodes(self, plans: Iterable[NodePlan]) -> Self:
         nodes_first = self.nodes_first or len(self.sharded_nodes)
         changed = attrs.evolve(self, nodes=tuple(plans), relayed_ports=())
         # When a port's last local node is removed, its data still exists on other hosts.
@@ -245,7 +247,7 @@ class ClusterConfig:
         )
 
     @property
-    def staying_nodes(self) -> tuple[NodePlan, ...]:
+    def active_nodes(self) -> tuple[NodePlan, ...]:
         """The nodes that are not being removed."""
         return tuple(plan for plan in self.nodes if not plan.is_leaving)
 
@@ -264,30 +266,32 @@ class ClusterConfig:
     def open_plain_ports(self) -> tuple[int, ...]:
         """`plain_ports`, excluding memcached-only ports and ports whose nodes are being removed."""
         leaving = {plan.plain_port for plan in self.nodes if plan.is_leaving}
-        staying = {plan.plain_port for plan in self.staying_nodes}
-        ended = {*(leaving - staying), *self.caches_of_memcached}
-        return tuple(port for port in self.plain_ports if port not in ended)
+        staying = {plan.plain_port for plan in self.active_nodes}
+        excluded = {*(leaving - staying), *self.memcached_only_ports}
+        return tuple(port for port in self.plain_ports if port not in excluded)
 
     @property
-    def caches_of_memcached(self) -> tuple[int, ...]:
+    def memcached_only_ports(self) -> tuple[int, ...]:
         """The memcached ports that have a shard of their own."""
-        return tuple(each.port for each in self.memcached_ports if each.is_own)
+        return tuple(each.port for each in self.memcached_ports if each.has_own_shard)
 
     @property
-    def open_to_memcached(self) -> tuple[MemcachedPort, ...]:
+    def open_memcached_ports(self) -> tuple[MemcachedPort, ...]:
         """The memcached ports, excluding those whose nodes are being removed."""
         leaving = {plan.plain_port for plan in self.nodes if plan.is_leaving}
-        return tuple(each for each in self.memcached_ports if not (each.is_own and each.port in leaving))
+        return tuple(
+            each for each in self.memcached_ports if not (each.has_own_shard and each.port in leaving)
+        )
 
     @property
     def shared_ports(self) -> tuple[int, ...]:
         """All plain and memcached ports. Their listening sockets are shared by several processes."""
         return tuple(dict.fromkeys((*self.plain_ports, *(each.port for each in self.memcached_ports))))
 
-    def ports_before(self, plain_port: int) -> tuple[int, ...]:
+    def client_ports(self, plain_port: int) -> tuple[int, ...]:
         """Return the client ports of the shard at `plain_port`; empty if `plain_port` is 0."""
-        doors = (each.port for each in self.memcached_ports if each.plain_port == plain_port)
-        return tuple(dict.fromkeys((plain_port, *doors))) if plain_port else ()
+        memcached = (each.port for each in self.memcached_ports if each.plain_port == plain_port)
+        return tuple(dict.fromkeys((plain_port, *memcached))) if plain_port else ()
 
     def memcached_databases(self, plain_port: int) -> dict[int, int]:
         """Map each memcached port of a shard to the database that it serves."""
@@ -305,7 +309,7 @@ class ClusterConfig:
         if "save" in up_options and STOP_WRITES in self.defaulted:
             # Setting `save` explicitly also enables Redis's default of rejecting writes after a failed save.
             up_options = {STOP_WRITES: "yes", **up_options}
-        up_options = with_other_parts(self.given, with_users(self.given, up_options))
+        up_options = merge_partial_settings(self.given, with_users(self.given, up_options))
         defaulted = tuple(name for name in self.defaulted if name not in up_options)
         cache = "" if "maxmemory" in up_options else self.cache
         return attrs.evolve(self, settings={**self.given, **up_options}, defaulted=defaulted, cache=cache)
@@ -328,11 +332,11 @@ class ClusterConfig:
 
     def _without_own_certificate(self) -> Self:
         """Return a copy without the generated certificate and its settings."""
-        ended = {*files_in(Path()), *({TLS_AUTH_CLIENTS} & {*self.defaulted})}
+        excluded = {*files_in(Path()), *({TLS_AUTH_CLIENTS} & {*self.defaulted})}
         return attrs.evolve(
             self,
-            settings={name: value for name, value in self.given.items() if name not in ended},
-            defaulted=tuple(name for name in self.defaulted if name not in ended),
+            settings={name: value for name, value in self.given.items() if name not in excluded},
+            defaulted=tuple(name for name in self.defaulted if name not in excluded),
             makes_certificates=False,
             tls_names=(),
         )
@@ -351,8 +355,8 @@ class ClusterConfig:
         if not self.makes_certificates:
             return ()
         announced = (self.settings.get(f"cluster-announce-{kind}", "") for kind in ("ip", "hostname"))
-        listens = (each.host for each in parse_bind(self.bind))
-        names = (self.public_host, *listens, self.console_bind, *announced, *self.tls_names)
+        bind_hosts = (each.host for each in parse_bind(self.bind))
+        names = (self.public_host, *bind_hosts, self.console_bind, *announced, *self.tls_names)
         return tuple(dict.fromkeys(name for name in names if name))
 
     def with_cluster_wide(self, common: "ClusterSettings") -> Self:
@@ -366,11 +370,11 @@ class ClusterConfig:
         """Like `with_cluster_wide`, but takes the settings in the form stored in `cluster.json`."""
         return attrs.evolve(self, common=common)
 
-    def with_cluster_wide_change(self, given: Mapping[str, str], taken_back: Collection[str] = ()) -> Self:
+    def with_cluster_wide_change(self, given: Mapping[str, str], unset: Collection[str] = ()) -> Self:
         """Preview a change of the cluster-wide settings that is not committed yet."""
-        kept = {name: each for name, each in self.common.items() if name not in taken_back}
+        remaining = {name: each for name, each in self.common.items() if name not in unset}
         new = {name: ClusterWideValue(value=value, version=0) for name, value in given.items()}
-        return self.with_cluster_wide_values(kept | new)
+        return self.with_cluster_wide_values(remaining | new)
 
     def with_cache(self, cache: str, *, keeps_policy: bool = False) -> Self:
         """Return a copy whose nodes share the memory budget `cache`, replacing `maxmemory`. "0" removes the
@@ -389,8 +393,8 @@ class ClusterConfig:
         """Return a copy with these per-port settings merged in. An empty value removes the override."""
         ports = {**self.port_settings}
         for port, given in port_settings.items():
-            own = {**ports.get(port, {}), **given}
-            ports[port] = {name: value for name, value in own.items() if value}
+            overrides = {**ports.get(port, {}), **given}
+            ports[port] = {name: value for name, value in overrides.items() if value}
         return attrs.evolve(self, port_settings=ports)
 
     @property
@@ -399,16 +403,16 @@ class ClusterConfig:
         return bool(self.settings.get("save", "").strip())
 
     @property
-    def has_files(self) -> bool:
+    def has_persistence(self) -> bool:
         """True if nodes persist their data and load it before serving."""
         return self.saves_on_stop or self.settings.get("appendonly") == "yes"
 
     @property
-    def was_made_to_forget(self) -> bool:
+    def has_legacy_no_persistence(self) -> bool:
         """True if persistence is off although the user did not disable it, which was the default in older
         versions.
         """
-        return "save" not in self.settings and not self.has_files
+        return "save" not in self.settings and not self.has_persistence
 
     def node(self, name: str) -> NodePlan:
         """Find a node by port, address, id or id prefix.
@@ -422,25 +426,25 @@ class ClusterConfig:
             found = [plan for plan in self.nodes if plan.node_id.startswith(name)]
         if len(found) != 1:
             known = (
-                f"its nodes are {few([plan.name for plan in self.nodes])}"
+                f"its nodes are {join_truncated([plan.name for plan in self.nodes])}"
                 if self.nodes
                 else "it has no nodes"
             )
-            there = " (for a node of another host, run the command on that host)" if ":" in name else ""
-            raise InputError(f"no node {name!r} on this host; {known}{there}")
+            remote_hint = " (for a node of another host, run the command on that host)" if ":" in name else ""
+            raise InputError(f"no node {name!r} on this host; {known}{remote_hint}")
         return found[0]
 
 
 def to_plain(config: ClusterConfig) -> dict[str, Any]:
     """Serialize a config for `cluster.json`."""
-    nodes = [_without_defaults(attrs.asdict(plan), *_LATER_IN_NODES) for plan in config.nodes]
+    nodes = [_without_defaults(attrs.asdict(plan), *_OPTIONAL_NODE_FIELDS) for plan in config.nodes]
     fields = attrs.asdict(config)
     fields["settings"] = fields.pop("given")
     del fields["supervisor_pid"]
-    return {"format": FORMAT, **_without_defaults(fields, *_LATER), "nodes": nodes}
+    return {"format": FORMAT, **_without_defaults(fields, *_OPTIONAL_FIELDS), "nodes": nodes}
 
 
-_LATER = (
+_OPTIONAL_FIELDS = (
     "nodes_first",
     "bus_port",
     "bus_secret",
@@ -457,7 +461,7 @@ _LATER = (
     "makes_certificates",
     "tls_names",
 )
-_LATER_IN_NODES = ("plain_port", "is_leaving")
+_OPTIONAL_NODE_FIELDS = ("plain_port", "is_leaving")
 
 
 def _without_defaults(fields: dict[str, Any], *names: str) -> dict[str, Any]:
@@ -473,7 +477,7 @@ def from_plain(fields: Any) -> ClusterConfig:
         raise ValueError(f"expected format {FORMAT}")
     if unknown := sorted(fields.keys() - {field.alias for field in attrs.fields(ClusterConfig)}):
         # Fields with default values are omitted, so an unknown field is one that the cluster depends on.
-        raise ValueError(f"it contains {few(unknown)}, which requires a newer version")
+        raise ValueError(f"it contains {join_truncated(unknown)}, which requires a newer version")
     nodes = tuple(NodePlan(**plan) for plan in fields.pop("nodes"))
     defaulted, relayed_ports = (tuple(fields.pop(name, ())) for name in ("defaulted", "relayed_ports"))
     return ClusterConfig(

@@ -20,7 +20,7 @@ from pycluster.runtime.member_login import secrets_of
 from pycluster.runtime.own_tls_files import FOLDER_NAME
 from pycluster.runtime.shared_sockets import HELD_SOCKETS
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, from_plain, to_plain
-from pycluster.supervisor.directory.records import owner, write_atomically
+from pycluster.supervisor.directory.records import lock_holder, write_atomically
 from pycluster.supervisor.errors import InputError, file_error
 
 # `sun_path` of a Unix socket holds 108 bytes, including the terminating NUL.
@@ -28,7 +28,7 @@ SOCKET_PATH_BYTES_MAX = 107
 BUS_PID_NAME = "bus.pid"
 _LONGEST_SOCKET_NAME = "supervisor.sock"
 # A failed first start leaves these files behind; the directory still counts as empty.
-_OUR_LEFTOVERS = frozenset(
+_FAILED_START_LEFTOVERS = frozenset(
     {
         ".gitignore",
         BUS_PID_NAME,
@@ -44,7 +44,7 @@ _OUR_LEFTOVERS = frozenset(
 # Older versions left these files accessible to other users if the directory was. Write access to the lease
 # would let a user keep primaries writable after it expires, and read access to a lock file would let a user
 # hold the lock.
-_OURS_ALONE = (
+_PRIVATE_FILES = (
     "nodes",
     "bus.log",
     "bus.pid",
@@ -143,7 +143,7 @@ class ClusterDirectory:
         """The folder of this host's generated TLS certificate."""
         return self.path / FOLDER_NAME
 
-    def held_sockets(self) -> Iterator[Path]:
+    def fd_passing_sockets(self) -> Iterator[Path]:
         """Yield the Unix sockets over which processes pass on the listening sockets of plain ports."""
         return self.path.glob(HELD_SOCKETS)
 
@@ -177,10 +177,10 @@ class ClusterDirectory:
             raise InputError(
                 f"{self.config_file} is not a valid cluster config for this version ({exc})"
             ) from exc
-        supervisor = owner(self.lock_file)
+        supervisor = lock_holder(self.lock_file)
         return attrs.evolve(config, supervisor_pid=supervisor.pid if supervisor else None)
 
-    def check_vacant(self) -> None:
+    def check_empty(self) -> None:
         """Raise `InputError` if the directory contains anything other than the leftovers of a failed
         start.
         """
@@ -191,7 +191,7 @@ class ClusterDirectory:
         except OSError as exc:
             raise file_error(f"cannot use {self.path}", exc) from exc
         for name in names:
-            if name not in _OUR_LEFTOVERS:
+            if name not in _FAILED_START_LEFTOVERS:
                 raise InputError(
                     f"{self.path} is not empty (it contains {name}) and is not a cluster directory; "
                     "choose another with --dir"
@@ -212,7 +212,7 @@ class ClusterDirectory:
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             if is_new:
                 (self.path / ".gitignore").write_text("*\n")
-            for name in _OURS_ALONE:
+            for name in _PRIVATE_FILES:
                 make_private(self.path / name)
         except OSError as exc:
             raise file_error(f"cannot create {self.path}", exc) from exc
@@ -224,7 +224,7 @@ class ClusterDirectory:
             InputError: the directory contains other files.
             SupervisorError: the files cannot be written.
         """
-        self.check_vacant()
+        self.check_empty()
         self.write(config)
 
     def write(self, config: ClusterConfig) -> None:
@@ -248,10 +248,10 @@ class ClusterDirectory:
 
     def check_writable(self, config: ClusterConfig) -> None:
         """Raise `SupervisorError` if `write` would fail, for example on a full disk. Changes nothing."""
-        trial = self.path / f".trial-{clock.new_node_id()}"
+        test_file = self.path / f".trial-{clock.new_node_id()}"
         try:
-            write_atomically(trial, " " * len(json.dumps(to_plain(config), indent=2)), mode=0o600)
-            trial.unlink(missing_ok=True)
+            write_atomically(test_file, " " * len(json.dumps(to_plain(config), indent=2)), mode=0o600)
+            test_file.unlink(missing_ok=True)
         except OSError as exc:
             raise file_error(f"cannot write to {self.path}", exc) from exc
 
@@ -272,8 +272,8 @@ class ClusterDirectory:
             raise InputError(f"the path {self.path} is not valid UTF-8") from exc
         length = len(os.fsencode(self.path / _LONGEST_SOCKET_NAME))
         if length > SOCKET_PATH_BYTES_MAX:
-            room = SOCKET_PATH_BYTES_MAX - len(_LONGEST_SOCKET_NAME) - 1
+            max_path_bytes = SOCKET_PATH_BYTES_MAX - len(_LONGEST_SOCKET_NAME) - 1
             raise InputError(
                 f"the path {self.path} is too long for a Unix socket; use a directory path of at most "
-                f"{room} bytes"
+                f"{max_path_bytes} bytes"
             )

@@ -5,13 +5,13 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 
 
-def name_of_member(member: MemberRecord, config: ClusterConfig) -> str:
+def member_display_name(member: MemberRecord, config: ClusterConfig) -> str:
     """Return a node's display name as seen from the host with this `config`."""
-    is_here = any(plan.node_id == member.node_id for plan in config.nodes)
-    return member.name if is_here else f"{member.host}:{member.port}"
+    is_local = any(plan.node_id == member.node_id for plan in config.nodes)
+    return member.name if is_local else f"{member.host}:{member.port}"
 
 
-def member_named(name: str, config: ClusterConfig, cluster_map: ClusterMap) -> MemberRecord:
+def find_member(name: str, config: ClusterConfig, cluster_map: ClusterMap) -> MemberRecord:
     """Find a local node like `ClusterConfig.node`, or a remote node by `HOST:PORT`.
 
     Raises:

@@ -11,7 +11,7 @@ from pycluster.supervisor.settings.memory import (
     MEMCACHED_SIZE,
     SHARE_BYTES_MIN,
     cache_bytes,
-    size_of,
+    parse_size,
 )
 from pycluster.supervisor.settings.settings import STOP_WRITES
 
@@ -20,7 +20,7 @@ NOEVICTION = "noeviction"
 _MIB = 1 << 20
 
 
-def settings_of(config: ClusterConfig, plan: NodePlan) -> dict[str, str]:
+def effective_settings(config: ClusterConfig, plan: NodePlan) -> dict[str, str]:
     """Return the effective settings of one node.
 
     Cluster-wide settings (`config set`) override this host's `--cache`. With `--cache`, the nodes of a plain
@@ -29,46 +29,47 @@ def settings_of(config: ClusterConfig, plan: NodePlan) -> dict[str, str]:
     fails.
     """
     settings = dict(config.settings)
-    if plan.plain_port in config.caches_of_memcached:
+    if plan.plain_port in config.memcached_only_ports:
         settings.pop("eviction-protect", None)
-        settings["maxmemory"] = share_of(config) if config.cache else MEMCACHED_SIZE
+        settings["maxmemory"] = maxmemory_share(config) if config.cache else MEMCACHED_SIZE
         settings |= {POLICY: CACHE_POLICY, STOP_WRITES: "no"}
     elif config.cache:
         if "maxmemory" not in config.common:
-            settings["maxmemory"] = share_of(config)
+            settings["maxmemory"] = maxmemory_share(config)
         settings[POLICY] = NOEVICTION if plan.plain_port else settings.get(POLICY, CACHE_POLICY)
-    return {**settings, **own_settings(config, plan)}
+    return {**settings, **port_overrides(config, plan)}
 
 
-def policy_of(config: ClusterConfig, plain_port: int) -> str:
+def eviction_policy(config: ClusterConfig, plain_port: int) -> str:
     """Return the eviction policy of a plain port's nodes, or of the sharded nodes if `plain_port` is 0."""
     plan = NodePlan(node_id="", port=0, plain_port=plain_port)
-    return settings_of(config, plan).get(POLICY, NOEVICTION).lower()
+    return effective_settings(config, plan).get(POLICY, NOEVICTION).lower()
 
 
-def own_settings(config: ClusterConfig, plan: NodePlan) -> Mapping[str, str]:
+def port_overrides(config: ClusterConfig, plan: NodePlan) -> Mapping[str, str]:
     """Return the overrides of the node's plain port."""
     return config.port_settings.get(plan.plain_port, {})
 
 
-def share_of(config: ClusterConfig) -> str:
+def maxmemory_share(config: ClusterConfig) -> str:
     """Return the `maxmemory` value that `--cache` assigns to each node without an override."""
     return f"{max(share_bytes(config), SHARE_BYTES_MIN) // _MIB}mb"
 
 
 def share_bytes(config: ClusterConfig) -> int:
     """Return the bytes of the `--cache` budget left for each node without a `maxmemory` override."""
-    own = [own_settings(config, plan).get("maxmemory") for plan in config.staying_nodes]
-    taken = sum(size_of(maxmemory) for maxmemory in own if maxmemory)
-    return (cache_bytes(config.cache, config.supervisor_pid) - taken) // max(own.count(None), 1)
+    overrides = [port_overrides(config, plan).get("maxmemory") for plan in config.active_nodes]
+    reserved = sum(parse_size(maxmemory) for maxmemory in overrides if maxmemory)
+    return (cache_bytes(config.cache, config.supervisor_pid) - reserved) // max(overrides.count(None), 1)
 
 
 def describe_share(before: ClusterConfig, after: ClusterConfig) -> list[str]:
     """Return a message if the per-node share of `--cache` has changed."""
     old, new = (
-        share_of(each) if each.cache and "maxmemory" not in each.common else "" for each in (before, after)
+        maxmemory_share(each) if each.cache and "maxmemory" not in each.common else ""
+        for each in (before, after)
     )
-    if old and not after.cache and not size_of(after.settings.get("maxmemory", "0")):
+    if old and not after.cache and not parse_size(after.settings.get("maxmemory", "0")):
         return [f"nodes now have no memory limit (was {old} each); set one with --maxmemory"]
     if new in ("", old):
         return []
@@ -80,10 +81,12 @@ def describe_exceptions(config: ClusterConfig, given: Mapping[str, str]) -> list
     value.
     """
     after = config.with_cluster_wide_change(given)
-    of_ports = {plan.plain_port: settings_of(after, plan) for plan in after.staying_nodes if plan.plain_port}
+    by_port = {
+        plan.plain_port: effective_settings(after, plan) for plan in after.active_nodes if plan.plain_port
+    }
     lines = [
         f"port {port} keeps {name} {settings.get(name) or 'none'}"
-        for port, settings in of_ports.items()
+        for port, settings in by_port.items()
         for name, value in given.items()
         if settings.get(name, "") != value
     ]
@@ -95,11 +98,11 @@ def describe_exceptions(config: ClusterConfig, given: Mapping[str, str]) -> list
 def check_share(config: ClusterConfig) -> None:
     """Raise `InputError` if `--cache` leaves too little memory per node."""
     if config.cache and (share := share_bytes(config)) < SHARE_BYTES_MIN:
-        has_own = any(own_settings(config, plan).get("maxmemory") for plan in config.staying_nodes)
-        taken = "; per-port maxmemory settings count against this budget" if has_own else ""
+        has_overrides = any(port_overrides(config, plan).get("maxmemory") for plan in config.active_nodes)
+        hint = "; per-port maxmemory settings count against this budget" if has_overrides else ""
         if config.cache.isdecimal():
-            taken = f"; add a unit, such as {config.cache}mb, or give a percentage of memory, such as 60%"
+            hint = f"; add a unit, such as {config.cache}mb, or give a percentage of memory, such as 60%"
         raise InputError(
             f"--cache {config.cache} is too small: it leaves {max(share, 0) / _MIB:.1f} MiB per "
-            f"node on this host, and each needs {SHARE_BYTES_MIN // _MIB} MiB{taken}"
+            f"node on this host, and each needs {SHARE_BYTES_MIN // _MIB} MiB{hint}"
         )

@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.errors import InputError, SupervisorError
 
 # Imported only for types: commands without a cluster, such as `node`, do not load its modules.
@@ -17,8 +17,8 @@ def open_running_cluster(path: Path) -> "tuple[ClusterDirectory, ClusterConfig]"
     from pycluster.supervisor.directory import adoption
 
     directory, config = open_cluster(path)
-    if config.nodes and not adoption.living_nodes(directory, config):
-        raise SupervisorError(f"this cluster is not running; start it with `{command_words('up', path)}`")
+    if config.nodes and not adoption.running_nodes(directory, config):
+        raise SupervisorError(f"this cluster is not running; start it with `{format_command('up', path)}`")
     return directory, config
 
 
@@ -36,6 +36,6 @@ def open_cluster(path: Path) -> "tuple[ClusterDirectory, ClusterConfig]":
     if config is None:
         raise InputError(
             f"there is no cluster in {directory.path}; pass its directory with --dir, or create one "
-            f"with `{command_words('up', path)}`"
+            f"with `{format_command('up', path)}`"
         )
     return directory, config

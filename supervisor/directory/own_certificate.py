@@ -6,7 +6,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import file_error
 
 
-def make_certificate(directory: ClusterDirectory, config: ClusterConfig) -> None:
+def ensure_certificate(directory: ClusterDirectory, config: ClusterConfig) -> None:
     """Create or renew the TLS files if this host generates its own certificate. Blocks.
 
     Raises:

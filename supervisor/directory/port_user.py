@@ -6,7 +6,7 @@ from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
 
-def listens(process: ProcessIdentity, port: int, *, user: int) -> bool:
+def is_listening(process: ProcessIdentity, port: int, *, user: int) -> bool:
     """True if this process runs as `user` and listens on the local `port`."""
     import psutil
 
@@ -19,7 +19,7 @@ def listens(process: ProcessIdentity, port: int, *, user: int) -> bool:
         return False
 
 
-def used_by(port: int) -> str:
+def port_owner_suffix(port: int) -> str:
     """Return the ` by PROCESS` suffix for a "port in use" error, or an empty string if the process is
     unknown.
     """

@@ -88,7 +88,7 @@ def read_record(path: Path) -> dict[str, Any]:
     return record if isinstance(record, dict) else {}
 
 
-def owner(record: Path) -> ProcessIdentity | None:
+def lock_holder(record: Path) -> ProcessIdentity | None:
     """Return the running process that a pid record names, or None."""
     identity = ProcessIdentity.from_record(read_record(record))
     return identity if identity is not None and is_locked(record) else None

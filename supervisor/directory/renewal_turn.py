@@ -13,7 +13,7 @@ WAIT_S_MAX = 15.0
 """A new supervisor starts in about a second, or longer on a busy machine. After this timeout it may never
 start.
 """
-LOOK_S = 0.05
+POLL_INTERVAL_S = 0.05
 
 
 class RollingRestartLock:
@@ -41,8 +41,8 @@ def rolling_restart_lock(directory: ClusterDirectory) -> Iterator[RollingRestart
     lock = FileLock(directory.rolling_restart_lock_file)
     if not lock.acquire():
         pid = read_record(lock.path).get("pid")
-        who = f" (pid {pid})" if pid else ""
-        raise SupervisorError(f"another `restart --rolling`{who} is already running on this host")
+        pid_note = f" (pid {pid})" if pid else ""
+        raise SupervisorError(f"another `restart --rolling`{pid_note} is already running on this host")
     try:
         lock.write({"pid": os.getpid()})
         yield RollingRestartLock(lock)
@@ -52,6 +52,6 @@ def rolling_restart_lock(directory: ClusterDirectory) -> Iterator[RollingRestart
 
 def wait_for_new_supervisor(directory: ClusterDirectory) -> None:
     """Block while the supervisor is being replaced, for at most `WAIT_S_MAX`."""
-    path, end_s = directory.rolling_restart_lock_file, time.monotonic() + WAIT_S_MAX
-    while read_record(path).get("replaces_supervisor") and is_locked(path) and time.monotonic() < end_s:
-        time.sleep(LOOK_S)
+    path, deadline_s = directory.rolling_restart_lock_file, time.monotonic() + WAIT_S_MAX
+    while read_record(path).get("replaces_supervisor") and is_locked(path) and time.monotonic() < deadline_s:
+        time.sleep(POLL_INTERVAL_S)

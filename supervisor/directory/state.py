@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError, file_error
@@ -18,7 +18,9 @@ if TYPE_CHECKING:
     from pycluster.cluster.votes.memory import PersistentState
 
 
-def write_first_state(directory: ClusterDirectory, config: ClusterConfig, *, has_slots: bool = True) -> None:
+def write_initial_state(
+    directory: ClusterDirectory, config: ClusterConfig, *, has_slots: bool = True
+) -> None:
     """Write the initial state of a new cluster, optionally with no slots assigned.
 
     Raises:
@@ -27,7 +29,7 @@ def write_first_state(directory: ClusterDirectory, config: ClusterConfig, *, has
     from pycluster.files.first_state import create_state
 
     try:
-        nodes = planned(config, config.nodes)
+        nodes = to_planned_nodes(config, config.nodes)
         create_state(directory.path, config.cluster_id, nodes, has_slots=has_slots)
     except OSError as exc:
         raise file_error(f"cannot write to {directory.path}", exc) from exc
@@ -50,15 +52,15 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
 
     path = directory.path / STATE_NAME
     try:
-        problem = problem_of_state(directory, config)
+        problem = state_file_problem(directory, config)
         if not problem:
             if not path.exists():
-                write_first_state(directory, config)
+                write_initial_state(directory, config)
             elif rebuild:
                 click.echo(f"{path} is intact; no rebuild was needed", err=True)
             return
         if not rebuild:
-            command = command_words("up", directory.path)
+            command = format_command("up", directory.path)
             raise InputError(
                 f"{path} {problem}, so it is unknown which node has the newest data for each slot; "
                 f"rebuild it from the nodes' files with `{command} --rebuild-state`"
@@ -83,7 +85,7 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
     )
 
 
-def problem_of_state(directory: ClusterDirectory, config: ClusterConfig) -> str:
+def state_file_problem(directory: ClusterDirectory, config: ClusterConfig) -> str:
     """Return why the bus must not start from the state file, such as `is missing`, or an empty string.
 
     A stale file is detected by comparing it with the cluster map versions that the nodes have stored.
@@ -100,9 +102,9 @@ def problem_of_state(directory: ClusterDirectory, config: ClusterConfig) -> str:
 
     path = directory.path / STATE_NAME
     # Read the nodes' versions first: the state file is always written before a node receives its version.
-    folders = map(directory.node_directory, config.staying_nodes)
-    kept = max((saved_map_version(folder, config.cluster_id) for folder in folders), default=0)
-    followed = max((each.version for each in config.common.values()), default=0)
+    folders = map(directory.node_directory, config.active_nodes)
+    node_version = max((saved_map_version(folder, config.cluster_id) for folder in folders), default=0)
+    settings_version = max((each.version for each in config.common.values()), default=0)
     try:
         _state_file, saved = load(path)
         # Check write access, because the bus writes the file as soon as it starts.
@@ -112,14 +114,14 @@ def problem_of_state(directory: ClusterDirectory, config: ClusterConfig) -> str:
         return "is missing" if directory.bus_log.exists() else ""
     except StateFileError as exc:
         return f"is corrupt ({exc})"
-    memory = to_persistent_state(saved, clock.new_node_id)
-    cluster_map = memory.committed_map
+    state = to_persistent_state(saved, clock.new_node_id)
+    cluster_map = state.committed_map
     if cluster_map.cluster_id != config.cluster_id:
         return f"belongs to another cluster ({cluster_map.cluster_id:.8})"
-    if cluster_map.version < kept and cluster_map.has_quorum({memory.host_id}):
-        return f"is out of date (it has version {cluster_map.version}, but a node has stored version {kept})"
-    if cluster_map.version < followed and cluster_map.has_quorum({memory.host_id}):
-        return f"is out of date (it has version {cluster_map.version}, but the settings are from version {followed})"
+    if cluster_map.version < node_version and cluster_map.has_quorum({state.host_id}):
+        return f"is out of date (it has version {cluster_map.version}, but a node has stored version {node_version})"
+    if cluster_map.version < settings_version and cluster_map.has_quorum({state.host_id}):
+        return f"is out of date (it has version {cluster_map.version}, but the settings are from version {settings_version})"
     return ""
 
 
@@ -134,7 +136,7 @@ def add_members(directory: ClusterDirectory, config: ClusterConfig) -> None:
     from pycluster.files.state_format import StateFileError
 
     try:
-        first_state.add_members(directory.path, planned(config, config.staying_nodes))
+        first_state.add_members(directory.path, to_planned_nodes(config, config.active_nodes))
     except (OSError, PlanError, StateFileError) as exc:
         raise StartError(f"{directory.path / first_state.STATE_NAME}: {exc}") from exc
 
@@ -147,13 +149,13 @@ def has_other_hosts(directory: ClusterDirectory) -> bool:
     from pycluster.files.state_format import StateFileError
 
     try:
-        _state_file, memory = load(directory.path / STATE_NAME)
+        _state_file, state = load(directory.path / STATE_NAME)
     except (OSError, StateFileError):
         return False
-    return isinstance(memory, PersistentState) and len(memory.committed_map.hosts) > 1
+    return isinstance(state, PersistentState) and len(state.committed_map.hosts) > 1
 
 
-def replicas_of_all(directory: ClusterDirectory, config: ClusterConfig) -> int:
+def min_replica_count(directory: ClusterDirectory, config: ClusterConfig) -> int:
     """Return the lowest replica count of any shard with slots, across all hosts."""
     if not config.bus_port:
         return config.replicas
@@ -166,7 +168,7 @@ def replicas_of_all(directory: ClusterDirectory, config: ClusterConfig) -> int:
 
 def own_host_id(directory: ClusterDirectory) -> str:
     """Return this host's id in the cluster map. Raises `SupervisorError`."""
-    return load_memory(directory).host_id
+    return load_persistent_state(directory).host_id
 
 
 def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
@@ -184,16 +186,16 @@ def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
 
     path = directory.path / STATE_NAME
     try:
-        state_file, memory = load(path)
-        assert isinstance(memory, PersistentState), (
+        state_file, state = load(path)
+        assert isinstance(state, PersistentState), (
             "only the first release, which was single-host, wrote another state format"
         )
-        state_file.save(without_hosts(memory, lost))
+        state_file.save(without_hosts(state, lost))
     except (OSError, StateFileError) as exc:
         raise StartError(f"{path}: {exc}") from exc
 
 
-def planned(config: ClusterConfig, plans: Iterable[NodePlan]) -> "list[PlannedNode]":
+def to_planned_nodes(config: ClusterConfig, plans: Iterable[NodePlan]) -> "list[PlannedNode]":
     """Convert node plans to the type that the bus expects."""
     from pycluster.cluster.plan import PlannedNode
 
@@ -210,7 +212,7 @@ def planned(config: ClusterConfig, plans: Iterable[NodePlan]) -> "list[PlannedNo
     ]
 
 
-def forgotten_nodes(directory: ClusterDirectory, config: ClusterConfig) -> tuple[NodePlan, ...]:
+def nodes_missing_from_config(directory: ClusterDirectory, config: ClusterConfig) -> tuple[NodePlan, ...]:
     """Return local nodes that are in the cluster map but not in `cluster.json`, which means that the file is
     stale.
 
@@ -219,8 +221,8 @@ def forgotten_nodes(directory: ClusterDirectory, config: ClusterConfig) -> tuple
     Raises:
         SupervisorError: the state file cannot be read.
     """
-    memory = load_memory(directory)
-    cluster_map, known = memory.committed_map, {plan.node_id for plan in config.nodes}
+    state = load_persistent_state(directory)
+    cluster_map, known = state.committed_map, {plan.node_id for plan in config.nodes}
     return tuple(
         NodePlan(
             node_id=member.node_id,
@@ -229,17 +231,17 @@ def forgotten_nodes(directory: ClusterDirectory, config: ClusterConfig) -> tuple
             plain_port=shard.plain_port,
         )
         for member in cluster_map.members
-        if member.host_id == memory.host_id and member.node_id not in known
+        if member.host_id == state.host_id and member.node_id not in known
         for shard in (cluster_map.shards_by_id[member.shard_id],)
     )
 
 
 def load_cluster_map(directory: ClusterDirectory) -> "ClusterMap":
     """Return this host's latest known cluster map. Raises `SupervisorError`."""
-    return load_memory(directory).committed_map
+    return load_persistent_state(directory).committed_map
 
 
-def load_memory(directory: ClusterDirectory) -> "PersistentState":
+def load_persistent_state(directory: ClusterDirectory) -> "PersistentState":
     """Read the persistent state of this host's bus. Raises `SupervisorError`."""
     from pycluster.files.first_state import STATE_NAME
     from pycluster.files.state_file import load

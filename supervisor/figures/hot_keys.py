@@ -7,10 +7,10 @@ from typing import Any, Self
 import attrs
 
 from pycluster.cluster.view import Role
-from pycluster.supervisor.figures.gathering import Gathered
-from pycluster.supervisor.links.probe import fields_of
-from pycluster.supervisor.report.key_names import shown
-from pycluster.supervisor.report.node_replies import ProbeError, pack_words
+from pycluster.supervisor.figures.gathering import Sample
+from pycluster.supervisor.links.probe import reply_to_dict
+from pycluster.supervisor.report.key_names import format_key
+from pycluster.supervisor.report.node_replies import ProbeError, pack_command
 
 
 @attrs.frozen(kw_only=True)
@@ -29,27 +29,27 @@ class HotKey:
 
 
 @attrs.frozen
-class HotKeysQuestion:
+class HotKeysQuery:
     """Queries a node for its most read, most written or largest keys."""
 
     request: bytes
-    replies_count: int
-    text_errors: str = "surrogateescape"
+    reply_count: int
+    decode_errors: str = "surrogateescape"
 
     @classmethod
-    def about(cls, lists: Sequence[str], count: int) -> Self:
+    def for_lists(cls, lists: Sequence[str], count: int) -> Self:
         """Build a query for the top `count` keys of each of `lists`: `READS`, `WRITES` or `MEMORY`."""
         commands = [("HOTKEYS", "TOP", each, "COUNT", str(count)) for each in lists]
-        return cls(b"".join(map(pack_words, commands)), len(commands))
+        return cls(b"".join(map(pack_command, commands)), len(commands))
 
-    def read(self, replies: Sequence[object]) -> tuple[HotKey, ...]:
+    def parse(self, replies: Sequence[object]) -> tuple[HotKey, ...]:
         """Return the keys without duplicates. Raise `ProbeError` if the node returned an error."""
         found: dict[tuple[object, object], HotKey] = {}
         for reply in replies:
             if not isinstance(reply, list):
                 raise ProbeError(str(reply))
-            for said in reply:
-                fields: dict[str, Any] = fields_of(said)
+            for entry in reply:
+                fields: dict[str, Any] = reply_to_dict(entry)
                 found[fields["db"], fields["key"]] = HotKey(
                     name=fields["key"],
                     db=fields["db"],
@@ -62,7 +62,7 @@ class HotKeysQuestion:
 
 
 @attrs.frozen(kw_only=True)
-class OwnedKey:
+class ClusterKey:
     """A key with its statistics summed over all nodes of its shard.
 
     `owner` is the shard's primary. `plain_port` is the shard's plain port, or 0.
@@ -78,43 +78,43 @@ class OwnedKey:
         """
         fields = attrs.asdict(self.key)
         name = fields.pop("name")
-        whole = name.encode(errors="surrogateescape")
+        raw = name.encode(errors="surrogateescape")
         named = (
             {"key": name}
-            if _is_text(whole)
-            else {"key": shown(name), "key_base64": b64encode(whole).decode()}
+            if _is_utf8(raw)
+            else {"key": format_key(name), "key_base64": b64encode(raw).decode()}
         )
         return {**named, **fields, "owner": self.owner, "plain_port": self.plain_port}
 
 
-def keys_of_all(now: Gathered[tuple[HotKey, ...]], *, by_size: bool) -> list[OwnedKey]:
+def merge_hot_keys(sample: Sample[tuple[HotKey, ...]], *, by_size: bool) -> list[ClusterKey]:
     """Merge the keys that the nodes reported, sorted by descending access rate or size."""
-    records = {each.record.node_id: each.record for each in now.bus.nodes} if now.bus else {}
-    has_hosts = len({answer.host for answer in now.answers}) > 1
+    records = {each.record.node_id: each.record for each in sample.bus.nodes} if sample.bus else {}
+    is_multi_host = len({answer.host for answer in sample.results}) > 1
     primaries: dict[str, str] = {}
-    found: dict[tuple[str, int, str], OwnedKey] = {}
-    for answer in now.answers:
+    found: dict[tuple[str, int, str], ClusterKey] = {}
+    for answer in sample.results:
         plan, record = answer.plan, records.get(answer.plan.node_id)
         shard = record.shard_id if record else plan.replica_of or plan.node_id
-        name = f"{answer.host}:{plan.port}" if has_hosts else plan.name
+        name = f"{answer.host}:{plan.port}" if is_multi_host else plan.name
         if (record.role is Role.PRIMARY if record else plan.replica_of is None) or shard not in primaries:
             primaries[shard] = name
-        for key in answer.figures or ():
-            place = shard, key.db, key.name
+        for key in answer.value or ():
+            key_id = shard, key.db, key.name
             # Replicas also serve reads, so a key may be reported by several nodes.
-            before = found[place].key if place in found else None
-            both = key if before is None else _together(before, key)
-            found[place] = OwnedKey(key=both, owner="", plain_port=plan.plain_port)
+            before = found[key_id].key if key_id in found else None
+            merged = key if before is None else _merge(before, key)
+            found[key_id] = ClusterKey(key=merged, owner="", plain_port=plan.plain_port)
     owned = [attrs.evolve(each, owner=primaries[shard]) for (shard, *_), each in found.items()]
 
-    def importance(each: OwnedKey) -> tuple[int, str]:
+    def sort_key(each: ClusterKey) -> tuple[int, str]:
         key = each.key
         return -(key.size_bytes if by_size else key.reads_per_s + key.writes_per_s), key.name
 
-    return sorted(owned, key=importance)
+    return sorted(owned, key=sort_key)
 
 
-def _is_text(name: bytes) -> bool:
+def _is_utf8(name: bytes) -> bool:
     try:
         name.decode()
     except UnicodeDecodeError:
@@ -122,7 +122,7 @@ def _is_text(name: bytes) -> bool:
     return True
 
 
-def _together(one: HotKey, other: HotKey) -> HotKey:
+def _merge(one: HotKey, other: HotKey) -> HotKey:
     """Combine the statistics that two nodes of a shard report for the same key."""
     return attrs.evolve(
         one,

@@ -7,10 +7,10 @@ from typing import Self
 import attrs
 
 from pycluster.runtime.info import info_fields
-from pycluster.supervisor.links.probe import fields_of
-from pycluster.supervisor.report.node_replies import ProbeError, pack_words
+from pycluster.supervisor.links.probe import reply_to_dict
+from pycluster.supervisor.report.node_replies import ProbeError, pack_command
 
-LIMITS = (
+LIMIT_SETTINGS = (
     "maxclients",
     "maxmemory",
     "repl-backlog-size",
@@ -19,7 +19,7 @@ LIMITS = (
     "commandlog-*",
 )
 """The settings that define limits for the measured values."""
-LOGS = ("slow", "large-request", "large-reply")
+COMMANDLOG_TYPES = ("slow", "large-request", "large-reply")
 """The log types of COMMANDLOG."""
 _DATABASE = re.compile(r"db[0-9]+")
 _KEYS = re.compile(r"keys=([0-9]{1,20})(?:,|$)")
@@ -38,7 +38,7 @@ class Histogram:
 
 
 @attrs.frozen
-class Spike:
+class LatencySpike:
     """The time and duration of an event's latest latency spike, from LATENCY LATEST."""
 
     event: str
@@ -53,7 +53,7 @@ class NodeStats:
     info: Mapping[str, str]
     cluster: Mapping[str, str]
     histograms: Mapping[str, Histogram]
-    spikes: Sequence[Spike] = ()
+    spikes: Sequence[LatencySpike] = ()
     limits: Mapping[str, str] = attrs.field(factory=dict)
     log_lengths: Mapping[str, int] = attrs.field(factory=dict)
     last_slow: tuple[int, int] = (0, 0)
@@ -79,28 +79,28 @@ class StatsQuery:
     """The pipeline that fetches a node's statistics. It omits CLUSTER INFO for nodes behind a plain port."""
 
     request: bytes
-    replies_count: int
+    reply_count: int
     is_plain: bool
-    text_errors: str = "replace"
+    decode_errors: str = "replace"
 
     @classmethod
     def brief(cls, *, is_plain: bool) -> Self:
         """Build a query for INFO and the latency histograms only."""
-        return cls._of([("INFO", "all"), ("LATENCY", "HISTOGRAM")], is_plain)
+        return cls._from_commands([("INFO", "all"), ("LATENCY", "HISTOGRAM")], is_plain)
 
     @classmethod
     def full(cls, *, is_plain: bool) -> Self:
         """Build a query that also fetches latency spikes, limits and command logs."""
-        logs = [("COMMANDLOG", "LEN", kind) for kind in LOGS]
-        more = [("LATENCY", "LATEST"), ("CONFIG", "GET", *LIMITS), ("SLOWLOG", "GET", "1"), *logs]
-        return cls._of([("INFO", "all"), ("LATENCY", "HISTOGRAM"), *more], is_plain)
+        logs = [("COMMANDLOG", "LEN", kind) for kind in COMMANDLOG_TYPES]
+        more = [("LATENCY", "LATEST"), ("CONFIG", "GET", *LIMIT_SETTINGS), ("SLOWLOG", "GET", "1"), *logs]
+        return cls._from_commands([("INFO", "all"), ("LATENCY", "HISTOGRAM"), *more], is_plain)
 
     @classmethod
-    def _of(cls, commands: Sequence[tuple[str, ...]], is_plain: bool) -> Self:
-        words = list(commands) if is_plain else [*commands, ("CLUSTER", "INFO")]
-        return cls(b"".join(map(pack_words, words)), len(words), is_plain)
+    def _from_commands(cls, commands: Sequence[tuple[str, ...]], is_plain: bool) -> Self:
+        pipeline = list(commands) if is_plain else [*commands, ("CLUSTER", "INFO")]
+        return cls(b"".join(map(pack_command, pipeline)), len(pipeline), is_plain)
 
-    def read(self, replies: Sequence[object]) -> NodeStats:
+    def parse(self, replies: Sequence[object]) -> NodeStats:
         """Parse the replies. Raise `ProbeError` if INFO failed, as it can early in startup."""
         info, histograms, *rest = replies
         if not isinstance(info, str):
@@ -114,10 +114,12 @@ class StatsQuery:
         spikes, limits, slow, *lengths = rest
         return attrs.evolve(
             stats,
-            spikes=[Spike(*each[:3]) for each in spikes] if isinstance(spikes, list) else (),
-            limits={name: str(value) for name, value in fields_of(limits).items()},
+            spikes=[LatencySpike(*each[:3]) for each in spikes] if isinstance(spikes, list) else (),
+            limits={name: str(value) for name, value in reply_to_dict(limits).items()},
             log_lengths={
-                kind: length for kind, length in zip(LOGS, lengths, strict=True) if isinstance(length, int)
+                kind: length
+                for kind, length in zip(COMMANDLOG_TYPES, lengths, strict=True)
+                if isinstance(length, int)
             },
             last_slow=(slow[0][0], slow[0][2]) if isinstance(slow, list) and slow else (0, 0),
         )
@@ -125,8 +127,8 @@ class StatsQuery:
 
 def _histograms(reply: object) -> dict[str, Histogram]:
     found: dict[str, Histogram] = {}
-    for command, said in fields_of(reply).items():
-        fields = fields_of(said)
+    for command, entry in reply_to_dict(reply).items():
+        fields = reply_to_dict(entry)
         calls, pairs = fields.get("calls"), fields.get("histogram_usec")
         if isinstance(calls, int) and isinstance(pairs, list):
             found[command] = Histogram(calls, tuple(zip(pairs[::2], pairs[1::2], strict=True)))

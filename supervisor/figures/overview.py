@@ -10,7 +10,7 @@ from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.cluster.view import Health, NodeRecord
 from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.info import PARSE_ERRORS
-from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
+from pycluster.supervisor.figures.gathering import NodeResult, Sample
 from pycluster.supervisor.figures.node_figures import NodeStats
 from pycluster.supervisor.figures.rates import Rates
 from pycluster.supervisor.report.node_problems import disk_problem, link_problem, memory_problem
@@ -20,7 +20,7 @@ from pycluster.supervisor.report.table import format_row
 OK, SILENT, DOWN, LOADING, SYNCING, TROUBLED = "ok", "silent", "down", "loading", "syncing", "trouble"
 EVENTS_MAX = 6
 COLUMNS = ("node", "role", "slots", "ops/s", "hits", "memory", "p50", "p99", "lag", "state")
-DISPENSABLE = ("role", "hits", "p50", "memory", "lag", "p99", "slots")
+COLUMN_DROP_ORDER = ("role", "hits", "p50", "memory", "lag", "p99", "slots")
 """The order in which columns are dropped on narrow terminals."""
 
 
@@ -56,12 +56,12 @@ class NodeRow:
             f"  {self.name}" if self.role == "replica" else self.name,
             self.role,
             slots if is_primary else "",
-            "-" if rates is None else short(rates.ops_per_s),
+            "-" if rates is None else format_number(rates.ops_per_s),
             "-" if rates is None or rates.hit_share is None else f"{100 * rates.hit_share:.0f}%",
-            "-" if self.memory_bytes is None else short(self.memory_bytes, 1024),
-            "-" if rates is None else short_time(rates.p50_us),
-            "-" if rates is None else short_time(rates.p99_us),
-            "-" if self.lag_bytes is None else short(self.lag_bytes, 1024),
+            "-" if self.memory_bytes is None else format_number(self.memory_bytes, 1024),
+            "-" if rates is None else format_latency(rates.p50_us),
+            "-" if rates is None else format_latency(rates.p99_us),
+            "-" if self.lag_bytes is None else format_number(self.lag_bytes, 1024),
             self.state,
         )
 
@@ -83,11 +83,14 @@ class Overview:
         if not serving:
             return "down"
         has_all_slots = sum(row.slots for row in serving if row.role == "primary") == SLOT_COUNT
-        are_well = all(row.state == OK for row in self.rows)
-        is_well = (
-            are_well and has_all_slots and not (self.waits or self.replication_stalls) and self.bus_answers
+        all_nodes_ok = all(row.state == OK for row in self.rows)
+        is_healthy = (
+            all_nodes_ok
+            and has_all_slots
+            and not (self.waits or self.replication_stalls)
+            and self.bus_answers
         )
-        return "ok" if is_well else "degraded"
+        return "ok" if is_healthy else "degraded"
 
     def to_plain(self) -> dict[str, Any]:
         """Convert to JSON fields."""
@@ -103,9 +106,9 @@ class Overview:
         memory = sum(row.memory_bytes or 0 for row in self.rows if row.role == "primary")
         parts = [
             f"cluster {self.cluster_id:.8} is {self.state}",
-            f"{short(sum(each.ops_per_s for each in rates))} ops/s",
+            f"{format_number(sum(each.ops_per_s for each in rates))} ops/s",
             *([f"{100 * hits / reads:.0f}% hits"] if reads else []),
-            f"{short(memory, 1024)} memory",
+            f"{format_number(memory, 1024)} memory",
             f"{sum(row.clients or 0 for row in self.rows)} clients",
         ]
         return "  ".join(parts)
@@ -113,41 +116,47 @@ class Overview:
     def lines(self, events: Sequence[str], *, width: int, height: int) -> list[str]:
         """Render one screen. If not all nodes fit, unhealthy nodes come first, then the busiest."""
         problems = [f"{row.name} {row.problem}" for row in self.rows if row.state == TROUBLED]
-        below = [*self.waits, *self.replication_stalls, *problems, *events[-EVENTS_MAX:]]
-        below = ["", *below[-max(height // 3, 1) :]] if below else []
-        room = max(height - len(below) - 3, 1)
+        footer = [*self.waits, *self.replication_stalls, *problems, *events[-EVENTS_MAX:]]
+        footer = ["", *footer[-max(height // 3, 1) :]] if footer else []
+        rows_max = max(height - len(footer) - 3, 1)
         rows = self.rows
-        more = ""
-        if len(rows) > room:
-            rows = tuple(sorted(rows, key=_importance)[: room - 1])
-            more = f"and {len(self.rows) - len(rows)} more"
-        lines = [self.headline, "", *_table(rows, width=width), *([more] if more else []), *below]
+        overflow_line = ""
+        if len(rows) > rows_max:
+            rows = tuple(sorted(rows, key=_display_priority)[: rows_max - 1])
+            overflow_line = f"and {len(self.rows) - len(rows)} more"
+        lines = [
+            self.headline,
+            "",
+            *_table(rows, width=width),
+            *([overflow_line] if overflow_line else []),
+            *footer,
+        ]
         escaped = map(escape_line, lines[:height])
         return [line if len(line) <= width else f"{line[: width - 1]}…" for line in escaped]
 
 
-def overview(before: Mapping[str, NodeStats], now: Gathered[NodeStats], seconds: float) -> Overview:
+def overview(before: Mapping[str, NodeStats], sample: Sample[NodeStats], seconds: float) -> Overview:
     """Build the overview from two samples taken `seconds` apart. `before` is the earlier one, by node id."""
-    records = _records(now.bus)
-    hosts = {answer.host for answer in now.answers}
+    records = _records(sample.bus)
+    hosts = {answer.host for answer in sample.results}
     rows = [
-        _row(answer, records, before.get(answer.plan.node_id), seconds, now, has_hosts=len(hosts) > 1)
-        for answer in now.answers
+        _row(answer, records, before.get(answer.plan.node_id), seconds, sample, is_multi_host=len(hosts) > 1)
+        for answer in sample.results
     ]
     rows.sort(key=lambda row: (row.shard, row.role != "primary", row.name))
     # Order the shards by the names of their primaries, which users recognize.
     first = {row.shard: row.name for row in reversed(rows)}
     rows.sort(key=lambda row: first[row.shard])
     return Overview(
-        cluster_id=now.config.cluster_id,
+        cluster_id=sample.config.cluster_id,
         rows=tuple(rows),
         waits=tuple(
             str(WaitReport(slots=slots, waits_for=each.waits_for, plain_port=each.plain_port))
-            for each in (now.bus.waits if now.bus else ())
+            for each in (sample.bus.waits if sample.bus else ())
             if (slots := " ".join(map(str, each.slots))) or each.plain_port
         ),
-        bus_answers=now.bus is not None,
-        replication_stalls=tuple(map(str, now.bus.stalls if now.bus else ())),
+        bus_answers=sample.bus is not None,
+        replication_stalls=tuple(map(str, sample.bus.stalls if sample.bus else ())),
     )
 
 
@@ -155,25 +164,25 @@ def _table(rows: Sequence[NodeRow], *, width: int) -> list[str]:
     """Format the header and rows, with as many columns as fit."""
     columns = dict(zip(COLUMNS, zip(COLUMNS, *(row.cells for row in rows), strict=True), strict=True))
     widths = {title: max(map(len, cells)) for title, cells in columns.items()}
-    for title in DISPENSABLE:
+    for title in COLUMN_DROP_ORDER:
         if sum(widths.values()) + 2 * (len(widths) - 1) > width:
             del widths[title], columns[title]
     return [format_row(cells, [*widths.values()]) for cells in zip(*columns.values(), strict=True)]
 
 
 def _row(
-    answer: NodeAnswer[NodeStats],
+    answer: NodeResult[NodeStats],
     records: Mapping[str, NodeRecord],
     before: NodeStats | None,
     seconds: float,
-    now: Gathered[NodeStats],
+    sample: Sample[NodeStats],
     *,
-    has_hosts: bool,
+    is_multi_host: bool,
 ) -> NodeRow:
-    plan, stats, record = answer.plan, answer.figures, records.get(answer.plan.node_id)
+    plan, stats, record = answer.plan, answer.value, records.get(answer.plan.node_id)
     role = record.role.value if record else _role_of(stats)
     row = NodeRow(
-        name=f"{answer.host}:{plan.port}" if has_hosts else plan.name,
+        name=f"{answer.host}:{plan.port}" if is_multi_host else plan.name,
         role=role,
         shard=record.shard_id if record else plan.replica_of or plan.node_id,
         slots=record.slot_count if record else 0,
@@ -184,16 +193,16 @@ def _row(
         return attrs.evolve(row, state=DOWN if is_down else SILENT, problem=answer.problem)
     lag_bytes = None
     if role == "replica":
-        leader = _leader_of(record, records, now)
-        ours = stats.number("slave_repl_offset")
-        lag_bytes = int(max(leader.number("master_repl_offset") - ours, 0)) if leader else None
+        primary = _primary_stats(record, records, sample)
+        replica_offset = stats.number("slave_repl_offset")
+        lag_bytes = int(max(primary.number("master_repl_offset") - replica_offset, 0)) if primary else None
     state = OK
     if stats.info.get("loading") == "1":
         state = LOADING
     elif stats.info.get("master_link_status", "up") != "up":
         state = SYNCING
     try:
-        problems = [look(stats.info) for look in (disk_problem, memory_problem, link_problem)]
+        problems = [check(stats.info) for check in (disk_problem, memory_problem, link_problem)]
     except PARSE_ERRORS as exc:
         problems = [f"reports a malformed INFO field: {exc!r:.200}"]
     problem = " and ".join(filter(None, problems))
@@ -222,16 +231,16 @@ def _role_of(stats: NodeStats | None) -> str:
     return "replica" if stats.info.get("role") == "slave" else "primary"
 
 
-def _leader_of(
-    record: NodeRecord | None, records: Mapping[str, NodeRecord], now: Gathered[NodeStats]
+def _primary_stats(
+    record: NodeRecord | None, records: Mapping[str, NodeRecord], sample: Sample[NodeStats]
 ) -> NodeStats | None:
     """Return the statistics of a replica's primary."""
     if record is None:
         return None
     return next(
         (
-            answer.figures
-            for answer in now.answers
+            answer.value
+            for answer in sample.results
             if (other := records.get(answer.plan.node_id)) is not None
             and other.shard_id == record.shard_id
             and other.role.value == "primary"
@@ -240,11 +249,11 @@ def _leader_of(
     )
 
 
-def _importance(row: NodeRow) -> tuple[bool, float]:
+def _display_priority(row: NodeRow) -> tuple[bool, float]:
     return row.state == OK, -(row.rates.ops_per_s if row.rates else 0)
 
 
-def short(number: float, step: int = 1_000) -> str:
+def format_number(number: float, step: int = 1_000) -> str:
     """Format a number in at most five characters, such as `12.3k`. Pass `step=1024` for bytes."""
     units = iter("kMGTPEZY" if step == 1_000 else "KMGTPEZY")
     unit = ""
@@ -253,7 +262,7 @@ def short(number: float, step: int = 1_000) -> str:
     return f"{number:.1f}{unit}" if unit and number < 100 else f"{number:.0f}{unit}"
 
 
-def short_time(us: float | None) -> str:
+def format_latency(us: float | None) -> str:
     """Format microseconds in a suitable unit."""
     if us is None:
         return "-"

@@ -8,7 +8,7 @@ import attrs
 
 from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
 
-OF_OBSERVERS = frozenset({
+MONITORING_COMMANDS = frozenset({
     *("auth", "ping", "info", "cluster|info", "cluster|nodes", "latency|histogram", "latency|latest"),
     *("reset", "config|get", "slowlog|get", "commandlog|len", "hotkeys|top", "replconf", "psync"),
 })  # fmt: skip
@@ -44,26 +44,26 @@ class Rates:
         if before is None or before.info.get("run_id") != after.info.get("run_id"):
             before, seconds = None, after.number("uptime_in_seconds")
 
-        def grown(field: str) -> float:
+        def delta(field: str) -> float:
             # CONFIG RESETSTAT may have reset the counter.
             return max(after.number(field) - (before.number(field) if before else 0), 0)
 
-        hits, misses = grown("keyspace_hits"), grown("keyspace_misses")
-        calls = calls_by_time(before.histograms if before else {}, after.histograms)
+        hits, misses = delta("keyspace_hits"), delta("keyspace_misses")
+        calls = histogram_delta(before.histograms if before else {}, after.histograms)
         return cls(
             # Without `latency-tracking` there are no per-command histograms.
-            ops_per_s=(sum(calls.values()) if after.histograms else grown("total_commands_processed"))
+            ops_per_s=(sum(calls.values()) if after.histograms else delta("total_commands_processed"))
             / max(seconds, 0.1),
             reads_per_s=(hits + misses) / max(seconds, 0.1),
             hit_share=hits / (hits + misses) if hits + misses else None,
             p50_us=percentile(calls, 0.5),
             p99_us=percentile(calls, 0.99),
-            evictions_per_s=grown("evicted_keys") / max(seconds, 0.1),
+            evictions_per_s=delta("evicted_keys") / max(seconds, 0.1),
         )
 
 
-def percentile(calls: Mapping[int, int], share: float) -> float | None:
-    """Return the latency quantile `share` (0 to 1) of a histogram.
+def percentile(calls: Mapping[int, int], quantile: float) -> float | None:
+    """Return the latency quantile `quantile` (0 to 1) of a histogram.
 
     Args:
         calls: Call counts by bucket upper bound, ascending. Each bucket starts at half its upper bound.
@@ -71,7 +71,7 @@ def percentile(calls: Mapping[int, int], share: float) -> float | None:
     Returns:
         The value interpolated linearly within its bucket, or None if there were no calls.
     """
-    rank = share * sum(calls.values())
+    rank = quantile * sum(calls.values())
     for end, count in calls.items():
         if count and rank <= count:
             return end / 2 + end / 2 * rank / count
@@ -79,19 +79,19 @@ def percentile(calls: Mapping[int, int], share: float) -> float | None:
     return None
 
 
-def calls_by_time(before: Mapping[str, Histogram], after: Mapping[str, Histogram]) -> dict[int, int]:
+def histogram_delta(before: Mapping[str, Histogram], after: Mapping[str, Histogram]) -> dict[int, int]:
     """Return the call counts between two samples by bucket upper bound, ascending."""
     calls: dict[int, int] = {}
     for command, histogram in after.items():
-        if command in OF_OBSERVERS:
+        if command in MONITORING_COMMANDS:
             continue
-        old = dict(_counts(before[command])) if command in before else {}
-        for end, count in _counts(histogram):
+        old = dict(_bucket_counts(before[command])) if command in before else {}
+        for end, count in _bucket_counts(histogram):
             calls[end] = calls.get(end, 0) + max(count - old.get(end, 0), 0)
     return dict(sorted(calls.items()))
 
 
-def _counts(histogram: Histogram) -> Iterator[tuple[int, int]]:
+def _bucket_counts(histogram: Histogram) -> Iterator[tuple[int, int]]:
     """Yield each bucket's upper bound and non-cumulative count."""
     for (_, below), (end, seen) in itertools.pairwise([(0, 0), *histogram.buckets]):
         yield end, seen - below

@@ -20,136 +20,138 @@ log = logging.getLogger(__name__)
 
 A = TypeVar("A")
 
-LOOK_MS = 500
+CHECK_INTERVAL_MS = 500
 """Interval between health checks of the bus, and the timeout of each check."""
 STOPPED_MS_MAX = 1_000
-SILENT_MS_MAX = 5_000
+UNRESPONSIVE_MS_MAX = 5_000
 STARTING_MS_MAX = 30_000
 """How long the bus may be suspended, be unresponsive, or take to send its first reply. Time during which it
 is starved of CPU is excluded.
 """
 RECONNECT_S = 0.02
-ASK_AGAIN_S = 0.1
-ASKS_MAX = 5
+RETRY_DELAY_S = 0.1
+ATTEMPTS_MAX = 5
 
 
 class NoStatusError(Exception):
     """The bus did not reply."""
 
 
-class BusSilence:
+class BusHangDetector:
     """Tracks how long one bus process has been unresponsive. No I/O."""
 
     def __init__(self, *, now_ms: int) -> None:
-        self._looked_ms = now_ms
+        self._last_check_ms = now_ms
         self._stopped_ms = 0
-        self._silent_ms = 0
-        self._silent_ms_max = STARTING_MS_MAX
+        self._unresponsive_ms = 0
+        self._unresponsive_ms_max = STARTING_MS_MAX
 
-    def look(self, *, answers: bool, is_stopped: bool, now_ms: int, starved_ms: int = 0) -> str:
+    def check(self, *, is_responsive: bool, is_stopped: bool, now_ms: int, starved_ms: int = 0) -> str:
         """Record a health check. Return the reason to kill the process, or an empty string.
 
         `starved_ms` is the time since the last check during which the bus or this process was starved of CPU.
         """
         # A late check means that this process was suspended, so the gap is not counted against the bus.
-        passed_ms = min(now_ms - self._looked_ms, 2 * LOOK_MS)
-        self._looked_ms = now_ms
-        if answers:
-            self._silent_ms, self._silent_ms_max = 0, SILENT_MS_MAX
+        elapsed_ms = min(now_ms - self._last_check_ms, 2 * CHECK_INTERVAL_MS)
+        self._last_check_ms = now_ms
+        if is_responsive:
+            self._unresponsive_ms, self._unresponsive_ms_max = 0, UNRESPONSIVE_MS_MAX
         else:
-            self._silent_ms += max(passed_ms - starved_ms, 0)
-        self._stopped_ms = self._stopped_ms + passed_ms if is_stopped else 0
+            self._unresponsive_ms += max(elapsed_ms - starved_ms, 0)
+        self._stopped_ms = self._stopped_ms + elapsed_ms if is_stopped else 0
         if self._stopped_ms >= STOPPED_MS_MAX:
             return "is suspended"
-        return "is not responding" if self._silent_ms >= self._silent_ms_max else ""
+        return "is not responding" if self._unresponsive_ms >= self._unresponsive_ms_max else ""
 
 
-class Starvation:
+class StarvationMeter:
     """Measures how long a process could not run because of CPU contention or slow disk I/O."""
 
     def __init__(self, identity: ProcessIdentity, *, now_ms: int) -> None:
         self._identity = identity
-        self._looked_ms = now_ms
+        self._last_check_ms = now_ms
         self._times_ms = identity.sched_times_ms()
 
-    def look(self, *, now_ms: int) -> int:
+    def measure(self, *, now_ms: int) -> int:
         """Return the milliseconds of starvation since the last call."""
-        passed_ms, self._looked_ms = now_ms - self._looked_ms, now_ms
+        elapsed_ms, self._last_check_ms = now_ms - self._last_check_ms, now_ms
         before, self._times_ms = self._times_ms, self._identity.sched_times_ms()
         # The kernel adds run-queue wait time only once the process is scheduled.
-        has_none = self._times_ms == before != (0, 0) and self._identity.is_runnable()
-        if has_none or self._identity.is_in_disk_wait():
-            return passed_ms
+        got_no_cpu = self._times_ms == before != (0, 0) and self._identity.is_runnable()
+        if got_no_cpu or self._identity.is_in_disk_wait():
+            return elapsed_ms
         return self._times_ms[1] - before[1]
 
 
 async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
     """Monitor this bus process. If it hangs, kill it and return."""
-    silence = BusSilence(now_ms=clock.monotonic_ms())
+    detector = BusHangDetector(now_ms=clock.monotonic_ms())
     # Monitor this process too: if it is starved, it reads a timely reply too late.
     watched = (identity, ProcessIdentity.of(os.getpid()))
-    starvations = [Starvation(each, now_ms=clock.monotonic_ms()) for each in watched if each is not None]
+    meters = [StarvationMeter(each, now_ms=clock.monotonic_ms()) for each in watched if each is not None]
     has_answered = False
     while True:
-        next_look = trio.current_time() + LOOK_MS / 1_000
+        next_check = trio.current_time() + CHECK_INTERVAL_MS / 1_000
         try:
-            await ask_bus(socket)
+            await query_bus_status(socket)
         except NoStatusError:
             # Moving or deleting the directory removes the socket, but the nodes stay connected to the bus. If
             # only the socket was deleted, the next bus recreates it.
-            is_elsewhere = not await trio.Path(socket.with_name(BUS_PID_NAME)).exists()
-            answers = has_answered and is_elsewhere
+            directory_moved = not await trio.Path(socket.with_name(BUS_PID_NAME)).exists()
+            is_responsive = has_answered and directory_moved
         else:
-            answers = has_answered = True
+            is_responsive = has_answered = True
         now_ms = clock.monotonic_ms()
-        problem = silence.look(
-            answers=answers,
+        problem = detector.check(
+            is_responsive=is_responsive,
             is_stopped=identity.is_suspended(),
             now_ms=now_ms,
-            starved_ms=sum(each.look(now_ms=now_ms) for each in starvations),
+            starved_ms=sum(each.measure(now_ms=now_ms) for each in meters),
         )
         if problem:
             log.warning("the bus %s; killing pid %d", problem, identity.pid)
             identity.send_signal(signal.SIGKILL)
             return
-        await trio.sleep_until(next_look)
+        await trio.sleep_until(next_check)
 
 
-async def ask_bus(socket: Path) -> BusStatus:
+async def query_bus_status(socket: Path) -> BusStatus:
     """Query the bus for the overall cluster status. Raises `NoStatusError` on timeout."""
-    return await ask(socket, BusStatusRequest(with_nodes=False), BusStatus, timeout_s=LOOK_MS / 1_000)
+    return await query_bus(
+        socket, BusStatusRequest(with_nodes=False), BusStatus, timeout_s=CHECK_INTERVAL_MS / 1_000
+    )
 
 
-async def ask(socket: Path, question: object, kind: type[A], *, timeout_s: float) -> A:
+async def query_bus(socket: Path, request: object, kind: type[A], *, timeout_s: float) -> A:
     """Send a request to the bus. Raises `NoStatusError` on timeout or if the reply is not of type `kind`.
 
     If the bus is down and a supervisor is running, this waits for the restarted bus. Settings queries are
     read-only, so they are retried if the bus exits before replying.
     """
-    asks_max = ASKS_MAX if isinstance(question, SettingsRequest) else 1
+    attempts_left = ATTEMPTS_MAX if isinstance(request, SettingsRequest) else 1
     try:
         with trio.fail_after(timeout_s):
-            frame = await _ask_once(socket, question)
-            while frame is None and (asks_max := asks_max - 1):
-                await trio.sleep(ASK_AGAIN_S)
-                frame = await _ask_once(socket, question)
-        answer = None if frame is None else decode(frame)
+            frame = await _query_once(socket, request)
+            while frame is None and (attempts_left := attempts_left - 1):
+                await trio.sleep(RETRY_DELAY_S)
+                frame = await _query_once(socket, request)
+        reply = None if frame is None else decode(frame)
     except trio.TooSlowError as exc:
         raise NoStatusError(f"no reply within {timeout_s:g} s") from exc
     except (OSError, trio.BrokenResourceError, FrameError, MessageError) as exc:
         raise NoStatusError(str(exc)) from exc
-    if not isinstance(answer, kind):
+    if not isinstance(reply, kind):
         raise NoStatusError("the bus closed the connection")
-    return answer
+    return reply
 
 
-async def _ask_once(socket: Path, question: object) -> dict[str, Any] | None:
+async def _query_once(socket: Path, request: object) -> dict[str, Any] | None:
     """Return the reply frame, or None if the bus disconnects because it is exiting or does not support the
     request.
     """
     async with FrameStream(await _connect(socket)) as frames:
         try:
-            await frames.send(encode(question))
+            await frames.send(encode(request))
             return await frames.receive()
         except trio.BrokenResourceError:
             return None

@@ -7,10 +7,10 @@ from pycluster.supervisor.directory.records import is_locked
 from pycluster.supervisor.errors import NotRunningError, SupervisorError
 from pycluster.supervisor.links import control
 
-LOOK_S = 0.05
+POLL_INTERVAL_S = 0.05
 
 
-def wait_answered(directory: ClusterDirectory) -> bool:
+def wait_for_supervisor(directory: ClusterDirectory) -> bool:
     """Wait until the supervisor responds. Return True if its cluster is still starting.
 
     Raises:
@@ -22,10 +22,10 @@ def wait_answered(directory: ClusterDirectory) -> bool:
         except NotRunningError as exc:
             if not is_locked(directory.lock_file):
                 raise SupervisorError("the cluster was just stopped or failed to start") from exc
-        time.sleep(LOOK_S)
+        time.sleep(POLL_INTERVAL_S)
 
 
-def wait_up(directory: ClusterDirectory) -> None:
-    """Wait until the supervisor has finished starting the cluster. Raises like `wait_answered`."""
-    while wait_answered(directory):
-        time.sleep(LOOK_S)
+def wait_until_up(directory: ClusterDirectory) -> None:
+    """Wait until the supervisor has finished starting the cluster. Raises like `wait_for_supervisor`."""
+    while wait_for_supervisor(directory):
+        time.sleep(POLL_INTERVAL_S)

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from pycluster.runtime.frames import FrameDecoder, FrameError, FrameStream, encode_frame
 from pycluster.runtime.private_socket import listen_privately
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.errors import (
     InputError,
     LostSupervisorError,
@@ -38,10 +38,10 @@ RECEIVE_BYTES = 64 * 1024
 # How long the supervisor waits for a connected client to send its request.
 REQUEST_TIMEOUT_S = 5
 # The heartbeat interval during a request, and the timeout after which the supervisor is considered hung.
-WORKING_INTERVAL_S = 1
-SILENCE_MAX_S = 10
+HEARTBEAT_INTERVAL_S = 1
+HEARTBEAT_TIMEOUT_S = 10
 # How often the supervisor checks whether its socket still exists.
-KEEP_INTERVAL_S = 1
+SOCKET_CHECK_INTERVAL_S = 1
 # How long an exiting supervisor waits for pending replies to be sent.
 FINISH_TIMEOUT_S = 1
 
@@ -51,22 +51,22 @@ Handler = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
 class ControlServer:
     """Listens on the control socket and passes each request to a handler."""
 
-    def __init__(self, path: Path, handler: Handler, *, neighbour: Path) -> None:
+    def __init__(self, path: Path, handler: Handler, *, marker_file: Path) -> None:
         """Create the server without listening yet.
 
         Args:
             path: The socket path.
             handler: Maps a request to its reply. A `SupervisorError` becomes a `Refused` reply.
-            neighbour: A file next to the socket that exists for as long as the directory does.
+            marker_file: A file next to the socket that exists for as long as the directory does.
         """
         import trio
 
         self._path = path
-        self._neighbour = neighbour
+        self._marker_file = marker_file
         self._handler = handler
-        self._is_ending = False
-        self._answering = 0
-        self._answered = trio.Event()
+        self._is_stopping = False
+        self._active_requests = 0
+        self._request_done = trio.Event()
 
     def listen(self) -> "trio.SocketListener":
         """Create the socket, accessible only to this user. The caller must hold the directory lock. Raises
@@ -80,11 +80,13 @@ class ControlServer:
         """Serve requests until cancelled, recreating the socket if it is deleted."""
         import trio
 
-        async with trio.open_nursery() as answers:
+        async with trio.open_nursery() as handlers:
             while True:
                 async with trio.open_nursery() as tasks:
                     tasks.start_soon(
-                        partial(trio.serve_listeners, handler_nursery=answers), self._answer, [listener]
+                        partial(trio.serve_listeners, handler_nursery=handlers),
+                        self._handle_connection,
+                        [listener],
                     )
                     await self._wait_deleted()
                     log.warning("%s was deleted; recreating it", self._path)
@@ -98,51 +100,51 @@ class ControlServer:
         import trio
 
         while True:
-            await trio.sleep(KEEP_INTERVAL_S)
-            if not self._is_ending and not self._path.exists() and self._neighbour.exists():
+            await trio.sleep(SOCKET_CHECK_INTERVAL_S)
+            if not self._is_stopping and not self._path.exists() and self._marker_file.exists():
                 return
 
     async def finish(self) -> None:
         """Wait up to `FINISH_TIMEOUT_S` for the requests in progress to complete."""
         import trio
 
-        self._is_ending = True
+        self._is_stopping = True
         with trio.move_on_after(FINISH_TIMEOUT_S):
-            while self._answering:
-                await self._answered.wait()
+            while self._active_requests:
+                await self._request_done.wait()
 
-    async def _answer(self, connection: "trio.SocketStream") -> None:
+    async def _handle_connection(self, connection: "trio.SocketStream") -> None:
         import trio
 
         stream = FrameStream(connection)
-        self._answering += 1
+        self._active_requests += 1
         try:
             with trio.fail_after(REQUEST_TIMEOUT_S):
                 request = await stream.receive()
             if request is not None:
-                await stream.send({"v": VERSION, **await self._work(request, stream)})
+                await stream.send({"v": VERSION, **await self._reply_with_heartbeats(request, stream)})
         except (trio.TooSlowError, trio.BrokenResourceError, FrameError) as exc:
             log.warning("dropped a control connection: %r", exc)
         finally:
             with trio.CancelScope(shield=True):
                 await stream.aclose()
-            self._answering -= 1
-            self._answered.set()
-            self._answered = trio.Event()
+            self._active_requests -= 1
+            self._request_done.set()
+            self._request_done = trio.Event()
 
-    async def _work(self, request: dict[str, Any], stream: FrameStream) -> dict[str, Any]:
+    async def _reply_with_heartbeats(self, request: dict[str, Any], stream: FrameStream) -> dict[str, Any]:
         """Compute the reply, sending a heartbeat every second in the meantime."""
         import trio
 
-        async def say_working() -> None:
+        async def send_heartbeats() -> None:
             # The request is completed even if the client has disconnected.
             with contextlib.suppress(trio.BrokenResourceError):
                 while True:
-                    await trio.sleep(WORKING_INTERVAL_S)
+                    await trio.sleep(HEARTBEAT_INTERVAL_S)
                     await stream.send({"v": VERSION, "t": "Working"})
 
         async with trio.open_nursery() as tasks:
-            tasks.start_soon(say_working)
+            tasks.start_soon(send_heartbeats)
             reply = await self._reply(request)
             tasks.cancel_scope.cancel()
         return reply
@@ -169,26 +171,26 @@ class ControlServer:
 
 
 def request(
-    path: Path, message: dict[str, Any], *, watcher: Callable[[], None] = lambda: None
+    path: Path, message: dict[str, Any], *, on_heartbeat: Callable[[], None] = lambda: None
 ) -> dict[str, Any]:
-    """Send a request to the supervisor and block until it replies. Calls `watcher` on every heartbeat.
+    """Send a request to the supervisor and block until it replies. Calls `on_heartbeat` on every heartbeat.
 
     Raises:
         NotRunningError: no supervisor is running.
         LostSupervisorError: the supervisor exited before replying.
-        NoAnswerError: the supervisor sent nothing for `SILENCE_MAX_S`.
+        NoAnswerError: the supervisor sent nothing for `HEARTBEAT_TIMEOUT_S`.
         InputError: the supervisor rejected the request as invalid.
         SupervisorError: the request failed.
     """
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
-            connection.settimeout(SILENCE_MAX_S)
+            connection.settimeout(HEARTBEAT_TIMEOUT_S)
             connection.connect(os.fspath(path))
             connection.sendall(encode_frame({"v": VERSION, **message}))
-            reply = _receive_reply(connection, watcher)
+            reply = _receive_reply(connection, on_heartbeat)
     except (TimeoutError, BlockingIOError) as exc:
         # `BlockingIOError` means that the listen backlog is full.
-        raise NoAnswerError(f"the supervisor has not responded for {SILENCE_MAX_S} s") from exc
+        raise NoAnswerError(f"the supervisor has not responded for {HEARTBEAT_TIMEOUT_S} s") from exc
     except OSError as exc:
         raise NotRunningError(f"no supervisor is listening at {path}") from exc
     except FrameError as exc:
@@ -198,11 +200,11 @@ def request(
     return reply
 
 
-def _receive_reply(connection: socket.socket, watcher: Callable[[], None]) -> dict[str, Any]:
+def _receive_reply(connection: socket.socket, on_heartbeat: Callable[[], None]) -> dict[str, Any]:
     decoder = FrameDecoder()
     while (reply := decoder.next_frame()) is None or reply["t"] == "Working":
         if reply is not None:
-            watcher()
+            on_heartbeat()
         else:
             try:
                 data = connection.recv(RECEIVE_BYTES)
@@ -214,7 +216,7 @@ def _receive_reply(connection: socket.socket, watcher: Callable[[], None]) -> di
     return reply
 
 
-def is_answered(path: Path) -> bool:
+def is_listening(path: Path) -> bool:
     """True if a supervisor is listening, even a hung one, regardless of the lock file."""
     try:
         request(path, {"t": "Ping"})
@@ -231,17 +233,17 @@ def request_report(path: Path) -> ClusterReport:
 
 
 @contextlib.contextmanager
-def supervisor_needed(path: Path, consequence: str) -> Iterator[None]:
+def require_supervisor(path: Path, consequence: str) -> Iterator[None]:
     """Translate "no supervisor" errors into a message that states the `consequence` and how to start one."""
     try:
         yield
     except LostSupervisorError as exc:
         raise SupervisorError(
             "the supervisor exited before the operation finished; run "
-            f"`{command_words('up', path)}` to start a new one, which resumes it"
+            f"`{format_command('up', path)}` to start a new one, which resumes it"
         ) from exc
     except NotRunningError as exc:
         raise SupervisorError(
             f"no supervisor is running for this cluster, so {consequence}; start one with "
-            f"`{command_words('up', path)}`"
+            f"`{format_command('up', path)}`"
         ) from exc

@@ -14,14 +14,14 @@ REPLIES_BYTES_MAX = 16 * 1024 * 1024
 
 
 @attrs.define
-class KeptLink:
+class NodeConnection:
     """A persistent connection to one node, opened on demand. Concurrent requests are serialized."""
 
     target: Target
     _stream: trio.abc.Stream | None = attrs.field(default=None, init=False)
     _lock: trio.Lock = attrs.field(factory=trio.Lock, init=False)
 
-    async def ask(
+    async def query(
         self, request: bytes, replies_count: int, *, timeout_s: float, text_errors: str = "replace"
     ) -> list[object]:
         """Send pipelined commands and return their replies. Error replies are returned as values.
@@ -37,7 +37,7 @@ class KeptLink:
         """
         with trio.move_on_after(timeout_s):
             async with self._lock:
-                return await self._ask(request, replies_count, text_errors)
+                return await self._query(request, replies_count, text_errors)
         raise ProbeError("no response")
 
     async def close(self) -> None:
@@ -45,16 +45,16 @@ class KeptLink:
         async with self._lock:
             await self._disconnect()
 
-    async def _ask(self, request: bytes, replies_count: int, text_errors: str) -> list[object]:
+    async def _query(self, request: bytes, replies_count: int, text_errors: str) -> list[object]:
         try:
             if self._stream is not None:
                 try:
-                    return await self._converse(self._stream, request, replies_count, text_errors)
+                    return await self._round_trip(self._stream, request, replies_count, text_errors)
                 except (OSError, trio.BrokenResourceError):
                     # The node has closed the connection, for example because it restarted.
                     await self._disconnect()
             self._stream = await self._connect()
-            return await self._converse(self._stream, request, replies_count, text_errors)
+            return await self._round_trip(self._stream, request, replies_count, text_errors)
         except (OSError, trio.BrokenResourceError, hiredis.ProtocolError, CertificateError) as exc:
             await self._disconnect()
             raise ProbeError(str(exc) or "the connection was lost") from exc
@@ -80,7 +80,7 @@ class KeptLink:
             raise
         return stream
 
-    async def _converse(
+    async def _round_trip(
         self, stream: trio.abc.Stream, request: bytes, replies_count: int, text_errors: str
     ) -> list[object]:
         await stream.send_all(request)

@@ -16,7 +16,7 @@ RECEIVE_BYTES = 4_096
 
 async def log_in(stream: "trio.abc.Stream", secret: str) -> None:
     """Authenticate mutually with the cluster secret. Raises `OSError` on failure."""
-    steps = _steps(new_login(secret))
+    steps = _handshake(new_login(secret))
     to_send = next(steps)
     try:
         while True:
@@ -28,7 +28,7 @@ async def log_in(stream: "trio.abc.Stream", secret: str) -> None:
 
 def log_in_blocking(connection: socket.socket, secret: str) -> None:
     """Blocking version of `log_in`."""
-    steps = _steps(new_login(secret))
+    steps = _handshake(new_login(secret))
     to_send = next(steps)
     try:
         while True:
@@ -38,7 +38,7 @@ def log_in_blocking(connection: socket.socket, secret: str) -> None:
         return
 
 
-def _steps(login: MemberLogin) -> Generator[bytes, bytes, None]:
+def _handshake(login: MemberLogin) -> Generator[bytes, bytes, None]:
     """The sans-I/O handshake: yields bytes to send (possibly empty) and is sent the received bytes."""
     reader = hiredis.Reader(encoding="utf-8", errors="replace")
     reply: object = None

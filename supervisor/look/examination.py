@@ -25,67 +25,81 @@ from pycluster.supervisor.advice import program
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.member_names import name_of_member
-from pycluster.supervisor.directory.node_settings import settings_of
-from pycluster.supervisor.directory.state import load_cluster_map, problem_of_state
-from pycluster.supervisor.links.bus_watch import NoStatusError, ask_bus
-from pycluster.supervisor.links.probe import ASKED_AT_ONCE_MAX, Target, ask_all, execute, fields_of
-from pycluster.supervisor.look.common_settings import look_at_settings
-from pycluster.supervisor.look.findings import Files, Finding, in_files
-from pycluster.supervisor.look.host_notes import hosts_away
-from pycluster.supervisor.look.live_findings import (
-    Answer,
-    Answers,
-    Cluster,
-    Users,
-    in_answers,
-    in_open_slots,
-    in_shards,
-    in_users,
+from pycluster.supervisor.directory.member_names import member_display_name
+from pycluster.supervisor.directory.node_settings import effective_settings
+from pycluster.supervisor.directory.state import load_cluster_map, state_file_problem
+from pycluster.supervisor.links.bus_watch import NoStatusError, query_bus_status
+from pycluster.supervisor.links.probe import (
+    CONCURRENT_PROBES_MAX,
+    Target,
+    execute,
+    probe_nodes,
+    reply_to_dict,
 )
-from pycluster.supervisor.look.process_findings import SUPERVISOR, in_processes, revivals
-from pycluster.supervisor.look.refusing_hosts import refusing_hosts
+from pycluster.supervisor.look.common_settings import query_settings
+from pycluster.supervisor.look.findings import ClusterFiles, Finding, check_files
+from pycluster.supervisor.look.host_notes import fenced_hosts
+from pycluster.supervisor.look.live_findings import (
+    CheckContext,
+    ClusterProbe,
+    NodeProbe,
+    Users,
+    check_open_slots,
+    check_replies,
+    check_shards,
+    check_users,
+)
+from pycluster.supervisor.look.process_findings import SUPERVISOR, check_processes, recovery_remedies
+from pycluster.supervisor.look.refusing_hosts import hosts_rejecting_settings
 from pycluster.supervisor.look.remedies import (
+    CommandFormatter,
     Remedy,
-    Words,
     redis_cli,
     restart_cluster,
     restart_node,
     start_cluster,
 )
-from pycluster.supervisor.look.replication_findings import in_replication
-from pycluster.supervisor.look.resource_findings import in_resources
-from pycluster.supervisor.look.setting_findings import in_settings
-from pycluster.supervisor.look.shards import ANSWER_TIMEOUT_S
-from pycluster.supervisor.look.versions import left_behind
+from pycluster.supervisor.look.replication_findings import check_replication
+from pycluster.supervisor.look.resource_findings import check_resources
+from pycluster.supervisor.look.setting_findings import check_setting_drift
+from pycluster.supervisor.look.shards import REPLY_TIMEOUT_S
+from pycluster.supervisor.look.versions import incompatible_nodes
 from pycluster.supervisor.processes.stopping import disk_problem
 from pycluster.supervisor.report.node_replies import NodeReply
-from pycluster.supervisor.settings.tls_settings import FILES, notes_on_certificate
-from pycluster.supervisor.wording import few
+from pycluster.supervisor.settings.tls_settings import FILES, certificate_warnings
+from pycluster.supervisor.wording import join_truncated
 
 
-def examine(directory: ClusterDirectory, config: ClusterConfig, words: Words) -> list[Finding]:
+def run_checks(
+    directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
+) -> list[Finding]:
     """Run all checks once. If the cluster is down, only its files are checked. Blocks."""
-    if old := left_behind(directory, config):
+    if old := incompatible_nodes(directory, config):
         # Skip the other checks, which would misreport the old bus's reply as a separate problem.
-        problem = f"running an old version that cannot be upgraded online; `{words('down')}` saves all data"
-        return [Finding(kind="version", where=few(old), problem=problem, remedy=restart_cluster(words))]
+        problem = (
+            f"running an old version that cannot be upgraded online; `{format_cmd('down')}` saves all data"
+        )
+        return [
+            Finding(
+                kind="version", where=join_truncated(old), problem=problem, remedy=restart_cluster(format_cmd)
+            )
+        ]
     files = read_files(directory, config)
-    findings = [*in_files(files, words), *_in_host(directory, config, words)]
-    if files.newest is None:
+    findings = [*check_files(files, format_cmd), *_check_host(directory, config, format_cmd)]
+    if files.newest_view is None:
         return findings
-    processes = in_processes(directory, config, words) if files.is_up else []
-    supervisor = _supervisor_remedy(files, [*findings, *processes], words)
-    cluster = Cluster(
-        view=files.newest,
+    processes = check_processes(directory, config, format_cmd) if files.is_up else []
+    supervisor = _supervisor_remedy(files, [*findings, *processes], format_cmd)
+    cluster = CheckContext(
+        view=files.newest_view,
         names={plan.node_id: plan.name for plan in config.nodes},
         wants_replicas=config.replicas > 0,
         ack_replicas=spec_fields_from_settings(config.settings)["ack_replicas"],
         cli=redis_cli(config.settings),
     )
-    findings += [*in_shards(cluster, words), *processes]
+    findings += [*check_shards(cluster, format_cmd), *processes]
     if files.is_up:
-        findings += _in_running(directory, config, cluster, words, supervisor)
+        findings += _check_running_cluster(directory, config, cluster, format_cmd, supervisor)
     return [
         attrs.evolve(each, remedy=each.remedy.after(supervisor))
         if supervisor is not None and each.remedy.needs_supervisor
@@ -94,71 +108,80 @@ def examine(directory: ClusterDirectory, config: ClusterConfig, words: Words) ->
     ]
 
 
-def _supervisor_remedy(files: Files, findings: Sequence[Finding], words: Words) -> Remedy | None:
+def _supervisor_remedy(
+    files: ClusterFiles, findings: Sequence[Finding], format_cmd: CommandFormatter
+) -> Remedy | None:
     """Return the remedy that gets a supervisor running, or None if one is running already."""
     by_kind = {each.kind: each.remedy for each in findings}
     if files.is_up and SUPERVISOR not in by_kind:
         return None
     if not files.config.nodes:
-        return Remedy(f"start the witness with `{words('witness')}`")
+        return Remedy(f"start the witness with `{format_cmd('witness')}`")
     # `up` refuses to start without a valid state.
-    return by_kind.get("state") or by_kind.get(SUPERVISOR) or start_cluster(words)
+    return by_kind.get("state") or by_kind.get(SUPERVISOR) or start_cluster(format_cmd)
 
 
-def _in_host(directory: ClusterDirectory, config: ClusterConfig, words: Words) -> Iterator[Finding]:
+def _check_host(
+    directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
+) -> Iterator[Finding]:
     """Check the disk and the TLS certificate."""
     if problem := disk_problem(directory.path):
         remedy = Remedy(f"free space on the file system of {directory.path}, and check that it is mounted")
         yield Finding(kind="disk", where="disk", problem=problem, remedy=remedy)
-    for problem in notes_on_certificate(config.settings, has_hosts=bool(config.bus_port)):
+    for problem in certificate_warnings(config.settings, has_hosts=bool(config.bus_port)):
         if config.makes_certificates:
             remedy = Remedy(f"check the clock and that {directory.certificates} is writable")
-            remedy = restart_cluster(words).after(remedy)
+            remedy = restart_cluster(format_cmd).after(remedy)
         else:
-            files = few([config.settings[name] for name in FILES if config.settings.get(name)])
+            files = join_truncated([config.settings[name] for name in FILES if config.settings.get(name)])
             remedy = Remedy(
                 f"put a valid certificate and its key in place ({files}); running nodes reload them"
             )
         yield Finding(kind="certificate", where="TLS", problem=problem, remedy=remedy)
 
 
-def _in_running(
+def _check_running_cluster(
     directory: ClusterDirectory,
     config: ClusterConfig,
-    cluster: Cluster,
-    words: Words,
+    cluster: CheckContext,
+    format_cmd: CommandFormatter,
     supervisor: Remedy | None,
 ) -> Iterator[Finding]:
     """Query the bus and the nodes, and check their replies."""
-    for host in hosts_away(directory):
+    for host in fenced_hosts(directory):
         remedy = Remedy(
             f"start that host with `{program()} up --detach` or `{program()} witness`, or repair "
             "the network; if it is permanently lost, run "
-            f"`{words(f'recover --lost {host.split()[0]}')}`"
+            f"`{format_cmd(f'recover --lost {host.split()[0]}')}`"
         )
         problem = "unreachable from the other hosts"
         yield Finding(kind="host-away", where=f"host {host}", problem=problem, remedy=remedy)
-    answers = ask_everybody(directory, config, cluster.view)
-    cluster = attrs.evolve(cluster, revivals=revivals(directory, config, answers, words, supervisor))
-    yield from in_resources(config, answers, words)
-    yield from in_replication(cluster, answers, words)
-    yield from in_answers(cluster, answers, words)
-    at_start, has_file = partial(_users_at_start, directory, config), bool(config.settings.get("aclfile"))
-    yield from in_users(cluster, answers, words, at_start, has_file=has_file)
-    yield from in_open_slots(cluster, answers, words)
-    yield from _in_settings(directory, config, words)
-    yield from _deleted_sockets(directory, config, answers, words)
+    answers = probe_cluster(directory, config, cluster.view)
+    cluster = attrs.evolve(
+        cluster, recovery_remedies=recovery_remedies(directory, config, answers, format_cmd, supervisor)
+    )
+    yield from check_resources(config, answers, format_cmd)
+    yield from check_replication(cluster, answers, format_cmd)
+    yield from check_replies(cluster, answers, format_cmd)
+    configured_users, has_file = (
+        partial(_configured_users, directory, config),
+        bool(config.settings.get("aclfile")),
+    )
+    yield from check_users(cluster, answers, format_cmd, configured_users, has_file=has_file)
+    yield from check_open_slots(cluster, answers, format_cmd)
+    yield from _check_settings(directory, config, format_cmd)
+    yield from _check_sockets(directory, config, answers, format_cmd)
 
 
-def _deleted_sockets(
-    directory: ClusterDirectory, config: ClusterConfig, answers: Answers, words: Words
+def _check_sockets(
+    directory: ClusterDirectory, config: ClusterConfig, answers: ClusterProbe, format_cmd: CommandFormatter
 ) -> list[Finding]:
     """Report ports whose Unix socket was deleted, for example by a /tmp cleaner."""
     if not socket_folder(directory.path).is_dir():
         return []
-    serving = [plan for plan in config.staying_nodes if answers.nodes.get(plan.node_id)]
-    remedies = {plan.port: restart_node(plan.name, words) for plan in serving}
-    remedies |= {plan.plain_port: restart_cluster(words) for plan in serving if plan.plain_port}
+    serving = [plan for plan in config.active_nodes if answers.nodes.get(plan.node_id)]
+    remedies = {plan.port: restart_node(plan.name, format_cmd) for plan in serving}
+    remedies |= {plan.plain_port: restart_cluster(format_cmd) for plan in serving if plan.plain_port}
     return [
         Finding(
             kind="socket",
@@ -172,7 +195,9 @@ def _deleted_sockets(
     ]
 
 
-def _in_settings(directory: ClusterDirectory, config: ClusterConfig, words: Words) -> list[Finding]:
+def _check_settings(
+    directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
+) -> list[Finding]:
     """Report nodes that differ from a cluster-wide setting. Nodes behind plain ports may override
     settings.
     """
@@ -182,20 +207,22 @@ def _in_settings(directory: ClusterDirectory, config: ClusterConfig, words: Word
     ]
     if not names:
         return []
-    seen, _silent = look_at_settings(config, cluster_map, names)
+    observed, _unreachable = query_settings(config, cluster_map, names)
     plain = [
-        name_of_member(member, config)
+        member_display_name(member, config)
         for member in cluster_map.members
         if cluster_map.shards_by_id[member.shard_id].plain_port
     ]
-    if not any(each.is_common and each.others for each in seen):
+    if not any(each.is_common and each.others for each in observed):
         return []
-    hosts = trio.run(refusing_hosts, directory, cluster_map)
-    refusing = [name_of_member(member, config) for member in cluster_map.members if member.host_id in hosts]
-    return list(in_settings(seen, plain, refusing, words))
+    hosts = trio.run(hosts_rejecting_settings, directory, cluster_map)
+    refusing = [
+        member_display_name(member, config) for member in cluster_map.members if member.host_id in hosts
+    ]
+    return list(check_setting_drift(observed, plain, refusing, format_cmd))
 
 
-def _users_at_start(directory: ClusterDirectory, config: ClusterConfig, name: str) -> Users:
+def _configured_users(directory: ClusterDirectory, config: ClusterConfig, name: str) -> Users:
     """Return the users that a node would have after a restart; empty if its settings would prevent it from
     starting.
     """
@@ -205,8 +232,8 @@ def _users_at_start(directory: ClusterDirectory, config: ClusterConfig, name: st
 
     try:
         plan = config.node(name)
-        kept = read_kept(directory.node_directory(plan))
-        engine = Engine(config={**settings_of(config, plan), **kept})
+        saved_settings = read_kept(directory.node_directory(plan))
+        engine = Engine(config={**effective_settings(config, plan), **saved_settings})
         load_acl_file(engine)
     except (EngineError, ConfigFileError, OSError):
         return frozenset()
@@ -215,17 +242,19 @@ def _users_at_start(directory: ClusterDirectory, config: ClusterConfig, name: st
     return frozenset(split_lines(users))
 
 
-def read_files(directory: ClusterDirectory, config: ClusterConfig) -> Files:
+def read_files(directory: ClusterDirectory, config: ClusterConfig) -> ClusterFiles:
     """Read the files in the cluster directory, recording any that are damaged or inaccessible."""
-    folders = {plan.name: directory.node_directory(plan) for plan in config.staying_nodes}
-    files = Files(
+    folders = {plan.name: directory.node_directory(plan) for plan in config.active_nodes}
+    files = ClusterFiles(
         config=config,
         state_path=directory.path / STATE_NAME,
         is_up=adoption.is_up(directory, config),
-        kept={name: load_view(folder) for name, folder in folders.items() if (folder / VIEW_NAME).exists()},
+        saved_views={
+            name: load_view(folder) for name, folder in folders.items() if (folder / VIEW_NAME).exists()
+        },
     )
     try:
-        problem = problem_of_state(directory, config)
+        problem = state_file_problem(directory, config)
         if problem or not files.state_path.exists():
             return attrs.evolve(files, state_problem=problem)
         return _with_state(files)
@@ -235,32 +264,32 @@ def read_files(directory: ClusterDirectory, config: ClusterConfig) -> Files:
         )
 
 
-def _with_state(files: Files) -> Files:
+def _with_state(files: ClusterFiles) -> ClusterFiles:
     _state_file, saved = load(files.state_path)
-    memory = to_persistent_state(saved, clock.new_node_id)
-    cluster_map = memory.committed_map
+    state = to_persistent_state(saved, clock.new_node_id)
+    cluster_map = state.committed_map
     return attrs.evolve(
         files,
-        agreed=build_view(cluster_map, {}, version=cluster_map.version, host_id=memory.host_id),
+        committed_view=build_view(cluster_map, {}, version=cluster_map.version, host_id=state.host_id),
         local_ids=frozenset(
-            member.node_id for member in cluster_map.members if member.host_id == memory.host_id
+            member.node_id for member in cluster_map.members if member.host_id == state.host_id
         ),
     )
 
 
-def ask_everybody(directory: ClusterDirectory, config: ClusterConfig, view: ClusterView) -> Answers:
+def probe_cluster(directory: ClusterDirectory, config: ClusterConfig, view: ClusterView) -> ClusterProbe:
     """Query the local bus and the nodes of all hosts. Blocks."""
     status: BusStatus | None
     try:
-        status = trio.run(ask_bus, directory.bus_socket)
+        status = trio.run(query_bus_status, directory.bus_socket)
     except NoStatusError:
         status = None
     targets = [_target(config, node) for node in view.nodes]
-    node_replies = ask_all(targets)
+    node_replies = probe_nodes(targets)
     # Count keys in a second pass: counting keeps this process busy, and the first query has a short timeout.
-    with ThreadPoolExecutor(ASKED_AT_ONCE_MAX) as pool:
-        answers = list(pool.map(_answer, view.nodes, targets, node_replies))
-    return Answers(
+    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
+        answers = list(pool.map(_probe_node, view.nodes, targets, node_replies))
+    return ClusterProbe(
         bus_version=None if status is None else status.current_epoch,
         waits=() if status is None else status.waits,
         stalls=() if status is None else status.stalls,
@@ -268,7 +297,7 @@ def ask_everybody(directory: ClusterDirectory, config: ClusterConfig, view: Clus
     )
 
 
-def _answer(node: NodeRecord, target: Target, node_reply: NodeReply | None) -> Answer | None:
+def _probe_node(node: NodeRecord, target: Target, node_reply: NodeReply | None) -> NodeProbe | None:
     """Complete a node's reply with its stray slots and users. Return None if it is unreachable or has another
     id.
     """
@@ -276,10 +305,10 @@ def _answer(node: NodeRecord, target: Target, node_reply: NodeReply | None) -> A
         return None
     try:
         stray = _stray_slots(target, node_reply) if node_reply.cluster_map_version else frozenset()
-        (users,) = execute(target, [("ACL", "LIST")], timeout_s=ANSWER_TIMEOUT_S)
+        (users,) = execute(target, [("ACL", "LIST")], timeout_s=REPLY_TIMEOUT_S)
     except OSError:
         return None
-    return Answer(
+    return NodeProbe(
         version=node_reply.cluster_map_version,
         slots={
             role.node_id: tuple(SlotRange(start, end) for start, end in role.slots)
@@ -294,9 +323,9 @@ def _answer(node: NodeRecord, target: Target, node_reply: NodeReply | None) -> A
 def _target(config: ClusterConfig, node: NodeRecord) -> Target:
     plan = next((plan for plan in config.nodes if plan.node_id == node.node_id), None)
     if plan is not None:
-        return Target.to(config, plan)
+        return Target.for_local_node(config, plan)
     host = node.bus_host if node.host in WILDCARD_HOSTS else node.host
-    return Target.anywhere(config, host, node.port, is_plain=bool(node.plain_port))
+    return Target.for_node(config, host, node.port, is_plain=bool(node.plain_port))
 
 
 def _has_only_its_slots(target: Target) -> bool:
@@ -304,25 +333,25 @@ def _has_only_its_slots(target: Target) -> bool:
     counted.
     """
     commands = [("DBSIZE",), ("CLUSTER", "SLOT-STATS", "SLOTSRANGE", "0", str(SLOT_COUNT - 1))]
-    keys_count, slots = execute(target, commands, timeout_s=ANSWER_TIMEOUT_S)
+    keys_count, slots = execute(target, commands, timeout_s=REPLY_TIMEOUT_S)
     if not isinstance(slots, list):
         return False
-    return keys_count == sum(int(str(fields_of(stats)["key-count"])) for _slot, stats in slots)
+    return keys_count == sum(int(str(reply_to_dict(stats)["key-count"])) for _slot, stats in slots)
 
 
 def _stray_slots(target: Target, node_reply: NodeReply) -> frozenset[int]:
     """Return the slots in which a primary has keys without owning them. Replicas mirror their primary and are
     skipped.
     """
-    me = node_reply.roles[node_reply.myself]
-    if me.role != "primary":
+    own_role = node_reply.roles[node_reply.myself]
+    if own_role.role != "primary":
         return frozenset()
     if _has_only_its_slots(target):
         return frozenset()
-    owned = {slot for start, end in me.slots for slot in range(start, end + 1)}
+    owned = {slot for start, end in own_role.slots for slot in range(start, end + 1)}
     others = [slot for slot in range(SLOT_COUNT) if slot not in owned]
     commands = [("CLUSTER", "COUNTKEYSINSLOT", str(slot)) for slot in others]
-    counts = execute(target, commands, timeout_s=ANSWER_TIMEOUT_S) if commands else []
+    counts = execute(target, commands, timeout_s=REPLY_TIMEOUT_S) if commands else []
     return frozenset(
         slot for slot, count in zip(others, counts, strict=True) if isinstance(count, int) and count
     )

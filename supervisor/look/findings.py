@@ -10,14 +10,14 @@ from pycluster.cluster.view import ClusterView, NodeRecord
 from pycluster.supervisor.advice import program
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.look.remedies import (
+    CommandFormatter,
     Remedy,
-    Words,
-    cli_of_node,
+    redis_cli_for_node,
     restart_cluster,
     restart_node,
     start_cluster,
 )
-from pycluster.supervisor.wording import few
+from pycluster.supervisor.wording import join_truncated
 
 
 @attrs.frozen(kw_only=True)
@@ -29,7 +29,7 @@ class Finding:
         where: The affected node, file or slots.
         problem: A description of the problem.
         remedy: The action that resolves it.
-        closes: The change that `doctor --fix` can safely apply, if any.
+        auto_fix: The change that `doctor --fix` can safely apply, if any.
         is_note: The state is harmless and may be intentional.
     """
 
@@ -37,7 +37,7 @@ class Finding:
     where: str
     problem: str
     remedy: Remedy = attrs.field(validator=attrs.validators.instance_of(Remedy))
-    closes: CloseSlots | None = None
+    auto_fix: CloseSlots | None = None
     is_note: bool = False
 
     @property
@@ -49,14 +49,14 @@ class Finding:
         return f"{self.where}: {self.problem}; remedy: {self.remedy}"
 
 
-def lasting(before: Sequence[Finding], after: Sequence[Finding]) -> list[Finding]:
+def persistent_findings(before: Sequence[Finding], after: Sequence[Finding]) -> list[Finding]:
     """Return the findings of the second run whose kind and location also occurred in the first."""
     known = {(finding.kind, finding.where) for finding in before}
     return [finding for finding in after if (finding.kind, finding.where) in known]
 
 
 @attrs.frozen(kw_only=True)
-class Files:
+class ClusterFiles:
     """The contents of the files in a cluster directory.
 
     Attributes:
@@ -65,9 +65,9 @@ class Files:
         is_up: Whether a supervisor or a bus is running.
         state_problem: The problem with `bus.state`, such as `is lost`; empty if it is intact.
         is_state_accessible: False if the operating system refuses to open `bus.state`.
-        agreed: The view stored in `bus.state`; None if it is unreadable.
+        committed_view: The view stored in `bus.state`; None if it is unreadable.
         local_ids: The ids of this host's nodes according to `bus.state`.
-        kept: Each node's saved view by node name; None if the file is damaged. Nodes without a file are
+        saved_views: Each node's saved view by node name; None if the file is damaged. Nodes without a file are
             omitted.
     """
 
@@ -76,80 +76,84 @@ class Files:
     is_up: bool
     state_problem: str = ""
     is_state_accessible: bool = True
-    agreed: ClusterView | None = None
+    committed_view: ClusterView | None = None
     local_ids: frozenset[str] = frozenset()
-    kept: Mapping[str, ClusterView | None] = attrs.field(factory=dict)
+    saved_views: Mapping[str, ClusterView | None] = attrs.field(factory=dict)
 
     @property
-    def newest(self) -> ClusterView | None:
+    def newest_view(self) -> ClusterView | None:
         """The newest view in any of the files."""
-        views = [self.agreed, *self.kept.values()]
-        mine = [view for view in views if view is not None and view.cluster_id == self.config.cluster_id]
-        return max(mine, key=lambda view: view.current_epoch, default=None)
+        views = [self.committed_view, *self.saved_views.values()]
+        own_views = [view for view in views if view is not None and view.cluster_id == self.config.cluster_id]
+        return max(own_views, key=lambda view: view.current_epoch, default=None)
 
 
-def in_files(files: Files, words: Words) -> Iterator[Finding]:
+def check_files(files: ClusterFiles, format_cmd: CommandFormatter) -> Iterator[Finding]:
     """Find damaged files and inconsistencies between files."""
     if files.state_problem:
-        remedy = _rebuild(files, words)
+        remedy = _rebuild_remedy(files, format_cmd)
         yield Finding(kind="state", where="bus.state", problem=files.state_problem, remedy=remedy)
-    elif files.agreed is not None:
-        yield from _different_nodes(files, files.agreed, words)
-    for name, view in files.kept.items():
+    elif files.committed_view is not None:
+        yield from _check_node_lists(files, files.committed_view, format_cmd)
+    for name, view in files.saved_views.items():
         if view is None:
             yield Finding(
                 kind="kept-view",
                 where=name,
                 problem="its cluster.view file is damaged; that file is needed to rebuild a lost bus.state",
-                remedy=restart_node(name, words) if files.is_up else start_cluster(words),
+                remedy=restart_node(name, format_cmd) if files.is_up else start_cluster(format_cmd),
             )
 
 
-def _different_nodes(files: Files, agreed: ClusterView, words: Words) -> Iterator[Finding]:
+def _check_node_lists(
+    files: ClusterFiles, committed_view: ClusterView, format_cmd: CommandFormatter
+) -> Iterator[Finding]:
     """Find nodes that are listed in only one of `cluster.json` and `bus.state`."""
     planned = {plan.node_id: plan for plan in files.config.nodes}
     unknown = [
-        plan.name for plan in planned.values() if not plan.is_leaving and agreed.get(plan.node_id) is None
+        plan.name
+        for plan in planned.values()
+        if not plan.is_leaving and committed_view.get(plan.node_id) is None
     ]
     if unknown:
         yield Finding(
             kind="nodes",
             where="bus.state",
-            problem=f"does not list {few(unknown)}, although cluster.json does",
-            remedy=restart_cluster(words) if files.is_up else start_cluster(words),
+            problem=f"does not list {join_truncated(unknown)}, although cluster.json does",
+            remedy=restart_cluster(format_cmd) if files.is_up else start_cluster(format_cmd),
         )
-    surplus = [node for node in agreed.nodes if node.node_id in files.local_ids - planned.keys()]
+    surplus = [node for node in committed_view.nodes if node.node_id in files.local_ids - planned.keys()]
     if surplus:
         yield Finding(
             kind="nodes",
             where="cluster.json",
-            problem=f"does not list {few([node.name for node in surplus])}, although bus.state does "
+            problem=f"does not list {join_truncated([node.name for node in surplus])}, although bus.state does "
             "for this host",
-            remedy=_forget(files, agreed, surplus[0]),
+            remedy=_forget_remedy(files, committed_view, surplus[0]),
         )
 
 
-def _forget(files: Files, agreed: ClusterView, node: NodeRecord) -> Remedy:
+def _forget_remedy(files: ClusterFiles, committed_view: ClusterView, node: NodeRecord) -> Remedy:
     """Return the remedy that removes a defunct node from the cluster map."""
-    plan = next((plan for plan in files.config.sharded_nodes if agreed.get(plan.node_id)), None)
+    plan = next((plan for plan in files.config.sharded_nodes if committed_view.get(plan.node_id)), None)
     if plan is None:
         return Remedy(f"restore a copy of cluster.json that lists {node.name}")
-    command = f"{cli_of_node(files.config, plan)} cluster forget {node.node_id}"
+    command = f"{redis_cli_for_node(files.config, plan)} cluster forget {node.node_id}"
     return Remedy(f"remove {node.name} from the cluster", command, needs_supervisor=True)
 
 
-def _rebuild(files: Files, words: Words) -> Remedy:
+def _rebuild_remedy(files: ClusterFiles, format_cmd: CommandFormatter) -> Remedy:
     """Return the remedy for a lost `bus.state`. With several hosts, rebuilding it could cause a split
     brain.
     """
     if files.config.bus_port:
         return Remedy(
-            f"if other hosts are running without this one, run `{words('down')}`, delete this "
+            f"if other hosts are running without this one, run `{format_cmd('down')}`, delete this "
             f"host's directory and rejoin with `{program()} up --join HOST`; only if this is the "
-            f"sole host, run `{words('down')}` and `{words('up --detach --rebuild-state')}`"
+            f"sole host, run `{format_cmd('down')}` and `{format_cmd('up --detach --rebuild-state')}`"
         )
-    stop = [words("down")] if files.is_up else []
+    stop = [format_cmd("down")] if files.is_up else []
     action = "rebuild it from the nodes' files"
     if not files.is_state_accessible:
         action = f"make {files.state_path} readable and writable for this user, or remove it and {action}"
-    return Remedy(action, " && ".join([*stop, words("up --detach --rebuild-state")]))
+    return Remedy(action, " && ".join([*stop, format_cmd("up --detach --rebuild-state")]))

@@ -15,25 +15,25 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.look.happenings import (
-    Happening,
-    changes_between,
+    ClusterEvent,
+    events_between,
+    failover_event,
+    hang_event,
     new_primaries,
-    of_hang,
-    of_passage,
-    of_restart,
+    restart_event,
 )
-from pycluster.supervisor.look.history import ask_others, with_address
+from pycluster.supervisor.look.history import query_other_hosts, with_address
 
-LINES_BYTES_MAX = 64 * 1024
+TAIL_BYTES_MAX = 64 * 1024
 """How much of each host's history is read; far more than accumulates between two polls."""
-HISTORY_LATE_MS = 3_000
+HISTORY_WAIT_MS = 3_000
 """How long to wait for a failover's history record, which never arrives if its coordinator dies first."""
-OTHERS_TIMEOUT_S = 1.0
-OTHERS_INTERVAL_MS = 1_000
+REMOTE_TIMEOUT_S = 1.0
+REMOTE_POLL_INTERVAL_MS = 1_000
 """Polling interval for other hosts."""
 
 
-class News:
+class EventWatcher:
     """Returns the events since the previous poll. The first poll returns past events.
 
     Args:
@@ -44,59 +44,63 @@ class News:
         self._directory = directory
         self._stamp: tuple[int, int] | None = None
         self._cluster_map: ClusterMap | None = None
-        self._told: dict[str, frozenset[str]] = {}
-        self._next_ask_ms = 0
+        self._seen_lines: dict[str, frozenset[str]] = {}
+        self._next_remote_poll_ms = 0
         self._failures: tuple[Failure, ...] = ()
-        self._unexplained: dict[str, tuple[int, Happening]] = {}
+        self._pending_promotions: dict[str, tuple[int, ClusterEvent]] = {}
         """New primaries without a history record yet, by name, with the deadline and the fallback event."""
 
-    async def look(self) -> list[Happening]:
+    async def poll(self) -> list[ClusterEvent]:
         """Return the events since the previous poll, oldest first."""
         found = [*self._cluster_map_events(), *self._failed_backups()]
         lines = (
-            last_lines(self._directory.path / name, LINES_BYTES_MAX) for name in (HISTORY_NAME, RESTARTS_NAME)
+            last_lines(self._directory.path / name, TAIL_BYTES_MAX) for name in (HISTORY_NAME, RESTARTS_NAME)
         )
-        found += self._new(None, [line for file in lines for line in file])
+        found += self._new_events(None, [line for file in lines for line in file])
         now_ms = clock.monotonic_ms()
-        if self._cluster_map is not None and len(self._cluster_map.hosts) > 1 and now_ms >= self._next_ask_ms:
-            self._next_ask_ms = now_ms + OTHERS_INTERVAL_MS
+        if (
+            self._cluster_map is not None
+            and len(self._cluster_map.hosts) > 1
+            and now_ms >= self._next_remote_poll_ms
+        ):
+            self._next_remote_poll_ms = now_ms + REMOTE_POLL_INTERVAL_MS
             answers: list[tuple[HostRecord, HistoryReply]] = []
             # A query to a host that has just died blocks until the failure is detected. Do not freeze the
             # display for that long.
-            with trio.move_on_after(OTHERS_TIMEOUT_S):
-                answers = await ask_others(
-                    self._directory, LINES_BYTES_MAX, asks_voters=False, with_restarts=True
+            with trio.move_on_after(REMOTE_TIMEOUT_S):
+                answers = await query_other_hosts(
+                    self._directory, TAIL_BYTES_MAX, voters_only=False, with_restarts=True
                 )
             for host, answer in answers:
                 if not answer.problem:
-                    found += self._new(host, answer.lines)
+                    found += self._new_events(host, answer.lines)
         for each in found:
-            if each.passage is not None:
-                self._unexplained.pop(each.passage.after_at or each.passage.after, None)
-        for name, (due_ms, happening) in list(self._unexplained.items()):
+            if each.failover is not None:
+                self._pending_promotions.pop(each.failover.after_at or each.failover.after, None)
+        for name, (due_ms, event) in list(self._pending_promotions.items()):
             if now_ms >= due_ms:
-                del self._unexplained[name]
-                found.append(happening)
+                del self._pending_promotions[name]
+                found.append(event)
         return sorted(found, key=lambda each: each.unix_ms)
 
-    def _new(self, host: HostRecord | None, lines: Sequence[str]) -> list[Happening]:
+    def _new_events(self, host: HostRecord | None, lines: Sequence[str]) -> list[ClusterEvent]:
         """Return events for the history lines that are new since the last poll of `host` (None for this
         host).
         """
         source = "" if host is None else host.host_id
-        told, self._told[source] = self._told.get(source, frozenset()), frozenset(lines)
-        new = [line for line in lines if line not in told]
+        seen, self._seen_lines[source] = self._seen_lines.get(source, frozenset()), frozenset(lines)
+        new = [line for line in lines if line not in seen]
         hangs, restarts = parse_hangs(new), parse_restarts(new)
-        passages = parse_failover_records(line for line in new if '"process"' not in line)
+        failovers = parse_failover_records(line for line in new if '"process"' not in line)
         if host is None:
-            return [*map(of_hang, hangs), *map(of_restart, restarts), *map(of_passage, passages)]
+            return [*map(hang_event, hangs), *map(restart_event, restarts), *map(failover_event, failovers)]
         return [
-            *(of_hang(each, host.bus_host) for each in hangs),
-            *(of_restart(each, host.bus_host) for each in restarts),
-            *(of_passage(with_address(each, host)) for each in passages),
+            *(hang_event(each, host.bus_host) for each in hangs),
+            *(restart_event(each, host.bus_host) for each in restarts),
+            *(failover_event(with_address(each, host)) for each in failovers),
         ]
 
-    def _failed_backups(self) -> list[Happening]:
+    def _failed_backups(self) -> list[ClusterEvent]:
         """Return events for the scheduled backups that have failed since the last poll."""
         try:
             failures = Schedule.load(self._directory.path).failures
@@ -105,15 +109,15 @@ class News:
             return []
         before, self._failures = self._failures, failures
         return [
-            Happening(unix_ms=each.unix_ms, kind="backup", text="backup failed", reason=each.problem)
+            ClusterEvent(unix_ms=each.unix_ms, kind="backup", text="backup failed", reason=each.problem)
             for each in failures
             if each not in before
         ]
 
-    def _cluster_map_events(self) -> list[Happening]:
+    def _cluster_map_events(self) -> list[ClusterEvent]:
         try:
-            there = (self._directory.path / STATE_NAME).stat()
-            stamp = (there.st_mtime_ns, there.st_ino)
+            stat = (self._directory.path / STATE_NAME).stat()
+            stamp = (stat.st_mtime_ns, stat.st_ino)
             if stamp == self._stamp:
                 return []
             cluster_map = load_cluster_map(self._directory)
@@ -123,9 +127,8 @@ class News:
         before, self._cluster_map, self._stamp = self._cluster_map, cluster_map, stamp
         if before is None or before.version == cluster_map.version:
             return []
-        unix_ms, due_ms = clock.unix_ms(), clock.monotonic_ms() + HISTORY_LATE_MS
-        self._unexplained |= {
-            name: (due_ms, happening)
-            for name, happening in new_primaries(before, cluster_map, unix_ms=unix_ms)
+        unix_ms, due_ms = clock.unix_ms(), clock.monotonic_ms() + HISTORY_WAIT_MS
+        self._pending_promotions |= {
+            name: (due_ms, event) for name, event in new_primaries(before, cluster_map, unix_ms=unix_ms)
         }
-        return list(changes_between(before, cluster_map, unix_ms=unix_ms))
+        return list(events_between(before, cluster_map, unix_ms=unix_ms))

@@ -7,26 +7,26 @@ import trio
 from pycluster.cluster.charter.charter import ClusterMap, HostId
 from pycluster.cluster.messages.settings import AwaitSettings, SettingsReply
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.links.bus_watch import NoStatusError, ask
+from pycluster.supervisor.links.bus_watch import NoStatusError, query_bus
 
-ANSWER_S = 10.0
+BUS_TIMEOUT_S = 10.0
 """Timeout for the local bus; longer than its own timeout for another host."""
 
 
-async def refusing_hosts(directory: ClusterDirectory, cluster_map: ClusterMap) -> set[HostId]:
+async def hosts_rejecting_settings(directory: ClusterDirectory, cluster_map: ClusterMap) -> set[HostId]:
     """Return the hosts whose supervisor reports that the last change failed. Unreachable hosts are not
     included.
     """
-    refusing: set[HostId] = set()
+    rejecting: set[HostId] = set()
 
-    async def ask_one(host_id: HostId) -> None:
-        question = AwaitSettings(host_id=host_id, base_version=max(cluster_map.settings.version - 1, 0))
+    async def query_host(host_id: HostId) -> None:
+        request = AwaitSettings(host_id=host_id, base_version=max(cluster_map.settings.version - 1, 0))
         with suppress(NoStatusError):
-            answer = await ask(directory.bus_socket, question, SettingsReply, timeout_s=ANSWER_S)
+            answer = await query_bus(directory.bus_socket, request, SettingsReply, timeout_s=BUS_TIMEOUT_S)
             if answer.is_failure:
-                refusing.add(host_id)
+                rejecting.add(host_id)
 
     async with trio.open_nursery() as tasks:
         for host in cluster_map.hosts:
-            tasks.start_soon(ask_one, host.host_id)
-    return refusing
+            tasks.start_soon(query_host, host.host_id)
+    return rejecting

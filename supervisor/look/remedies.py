@@ -6,12 +6,12 @@ from collections.abc import Callable, Mapping
 import attrs
 
 from pycluster.runtime.user_lines import DEFAULT_USER
-from pycluster.supervisor.advice import program, shown_host
+from pycluster.supervisor.advice import program, url_host
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.settings.open_users import open_users
+from pycluster.supervisor.settings.open_users import passwordless_users
 from pycluster.supervisor.settings.tls_settings import client_files
 
-Words = Callable[[str], str]
+CommandFormatter = Callable[[str], str]
 """Expands a subcommand to the full shell command, including the program name and `--dir`."""
 
 
@@ -38,19 +38,21 @@ class Remedy:
         return Remedy(f"{first.action}, then {self.action}", command)
 
 
-def start_cluster(words: Words, action: str = "start the cluster") -> Remedy:
+def start_cluster(format_cmd: CommandFormatter, action: str = "start the cluster") -> Remedy:
     """Start a supervisor, which adopts the running processes and starts the missing ones."""
-    return Remedy(action, words("up --detach"))
+    return Remedy(action, format_cmd("up --detach"))
 
 
-def restart_cluster(words: Words) -> Remedy:
+def restart_cluster(format_cmd: CommandFormatter) -> Remedy:
     """Stop all processes of this host, saving their data, and start them again."""
-    return Remedy("stop and start this host's processes", f"{words('down')} && {words('up --detach')}")
+    return Remedy(
+        "stop and start this host's processes", f"{format_cmd('down')} && {format_cmd('up --detach')}"
+    )
 
 
-def restart_node(name: str, words: Words) -> Remedy:
+def restart_node(name: str, format_cmd: CommandFormatter) -> Remedy:
     """Restart a node of this host."""
-    return Remedy(f"restart {name}", words(f"restart {name}"), needs_supervisor=True)
+    return Remedy(f"restart {name}", format_cmd(f"restart {name}"), needs_supervisor=True)
 
 
 def on_other_host(host: str, command: str) -> Remedy:
@@ -61,14 +63,14 @@ def on_other_host(host: str, command: str) -> Remedy:
 def redis_cli(settings: Mapping[str, str]) -> str:
     """`redis-cli` with the login and TLS options that nodes with these settings require."""
     args = ["redis-cli"]
-    if DEFAULT_USER not in open_users({**settings, "protected-mode": "no"}):
+    if DEFAULT_USER not in passwordless_users({**settings, "protected-mode": "no"}):
         args.append("--askpass")
     if (files := client_files(settings)) is not None:
         args += ["--tls", *(arg for name, path in files.items() for arg in (f"--{name}", path))]
     return shlex.join(args)
 
 
-def cli_of_node(config: ClusterConfig, plan: NodePlan) -> str:
+def redis_cli_for_node(config: ClusterConfig, plan: NodePlan) -> str:
     """`redis-cli` with the options that connect it to a node of this host."""
-    host = shown_host(config.host).strip("[]")
+    host = url_host(config.host).strip("[]")
     return f"{redis_cli(config.settings)} -h {shlex.quote(host)} -p {plan.port}"

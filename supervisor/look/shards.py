@@ -11,9 +11,9 @@ from pycluster.cluster.view import NodeId, ShardId
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.links.probe import Target, execute
-from pycluster.supervisor.wording import few
+from pycluster.supervisor.wording import join_truncated
 
-ANSWER_TIMEOUT_S = 10.0
+REPLY_TIMEOUT_S = 10.0
 """Generous, because a busy node may take a while to count its keys."""
 
 
@@ -42,30 +42,30 @@ class Shard:
         return self.nodes[0].name
 
     @classmethod
-    def of(cls, fields: Mapping[str, Any], config: ClusterConfig) -> Self:
+    def from_reply(cls, fields: Mapping[str, Any], config: ClusterConfig) -> Self:
         """Parse one entry of CLUSTER SHARDS. Raise `KeyError` or `ValueError` if it is invalid."""
         names = {plan.node_id: plan.name for plan in config.nodes}
-        nodes = sorted(map(_pairs, fields["nodes"]), key=lambda node: bool(node["role"] != "master"))
+        nodes = sorted(map(_as_dict, fields["nodes"]), key=lambda node: bool(node["role"] != "master"))
         if not nodes or nodes[0]["role"] != "master":
             raise ValueError(f"shard {fields['id']} has no primary")
-        ends = fields["slots"]
+        bounds = fields["slots"]
         return cls(
             shard_id=fields["id"],
-            slots=tuple(SlotRange(start, end) for start, end in zip(ends[::2], ends[1::2], strict=True)),
+            slots=tuple(SlotRange(start, end) for start, end in zip(bounds[::2], bounds[1::2], strict=True)),
             nodes=tuple(
                 ShardNode(
                     node_id=node["id"],
                     name=names.get(node["id"], f"{node['endpoint']}:{node['port']}"),
                     host=node["endpoint"],
                     is_up=node["health"] == "online",
-                    target=Target.anywhere(config, node["endpoint"], node["port"]),
+                    target=Target.for_node(config, node["endpoint"], node["port"]),
                 )
                 for node in nodes
             ),
         )
 
 
-def ask_shards(config: ClusterConfig) -> tuple[Shard, ...]:
+def query_shards(config: ClusterConfig) -> tuple[Shard, ...]:
     """Return all shards that own or can receive slots, sorted by primary name. Blocks.
 
     Raises:
@@ -74,10 +74,10 @@ def ask_shards(config: ClusterConfig) -> tuple[Shard, ...]:
     problem = "no node is running"
     for plan in config.sharded_nodes:
         try:
-            [reply] = execute(Target.to(config, plan), [("CLUSTER", "SHARDS")])
+            [reply] = execute(Target.for_local_node(config, plan), [("CLUSTER", "SHARDS")])
             if isinstance(reply, hiredis.ReplyError):
                 raise ValueError(str(reply))
-            found = [Shard.of(_pairs(fields), config) for fields in _list(reply)]
+            found = [Shard.from_reply(_as_dict(fields), config) for fields in _as_list(reply)]
         except (OSError, ValueError, KeyError) as exc:
             problem = str(exc)
         else:
@@ -95,7 +95,7 @@ def shard_of(name: str, shards: Sequence[Shard]) -> Shard:
     if len(found) != 1:
         raise InputError(
             f"{name!r} is not a node that can own slots; the primaries are "
-            f"{few([shard.primary for shard in shards])}"
+            f"{join_truncated([shard.primary for shard in shards])}"
         )
     return found[0]
 
@@ -108,22 +108,22 @@ def count_keys(shards: Sequence[Shard]) -> list[int]:
     for shard in shards:
         slots = [slot for each in shard.slots for slot in each]
         commands = [("CLUSTER", "COUNTKEYSINSLOT", str(slot)) for slot in slots]
-        for slot, reply in zip(slots, ask_primary(shard, commands), strict=True):
+        for slot, reply in zip(slots, query_primary(shard, commands), strict=True):
             counts[slot] = int(str(reply))
     return counts
 
 
-def ask_primary(shard: Shard, commands: Sequence[tuple[str, ...]]) -> list[object]:
+def query_primary(shard: Shard, commands: Sequence[tuple[str, ...]]) -> list[object]:
     """Send commands to a shard's primary. Raise `SupervisorError` on a connection failure or an error
     reply.
     """
-    return ask_node(shard.nodes[0], commands)
+    return query_node(shard.nodes[0], commands)
 
 
-def ask_node(node: ShardNode, commands: Sequence[tuple[str, ...]]) -> list[object]:
+def query_node(node: ShardNode, commands: Sequence[tuple[str, ...]]) -> list[object]:
     """Send commands to a node. Raise `SupervisorError` on a connection failure or an error reply."""
     try:
-        replies = execute(node.target, commands, timeout_s=ANSWER_TIMEOUT_S) if commands else []
+        replies = execute(node.target, commands, timeout_s=REPLY_TIMEOUT_S) if commands else []
     except OSError as exc:
         raise SupervisorError(f"{node.name} is not responding: {exc}") from exc
     for reply in replies:
@@ -132,13 +132,13 @@ def ask_node(node: ShardNode, commands: Sequence[tuple[str, ...]]) -> list[objec
     return replies
 
 
-def _pairs(reply: object) -> dict[str, Any]:
+def _as_dict(reply: object) -> dict[str, Any]:
     """Parse a RESP2 map, which is a flat array of names and values."""
-    items = _list(reply)
+    items = _as_list(reply)
     return dict(zip(map(str, items[::2]), items[1::2], strict=True))
 
 
-def _list(reply: object) -> list[Any]:
+def _as_list(reply: object) -> list[Any]:
     if not isinstance(reply, list):
         raise ValueError(f"unexpected reply {reply!r:.80}")
     return reply

@@ -24,13 +24,13 @@ def parse_slots(args: Sequence[str]) -> tuple[SlotRange, ...]:
         slots += range(start, end + 1)
     if not slots:
         raise InputError("specify the slots to move, such as 0-100")
-    twice = next((slot for slot, after in pairwise(sorted(slots)) if slot == after), None)
-    if twice is not None:
-        raise InputError(f"slot {twice} is specified more than once")
+    duplicate = next((slot for slot, after in pairwise(sorted(slots)) if slot == after), None)
+    if duplicate is not None:
+        raise InputError(f"slot {duplicate} is specified more than once")
     return compress(slots)
 
 
-def slot_text(slots: Sequence[SlotRange]) -> str:
+def format_slots(slots: Sequence[SlotRange]) -> str:
     """Format slots as their ranges, or as a count if there are many ranges."""
     text = " ".join(map(str, slots))
     count = sum(map(len, slots))

@@ -22,7 +22,7 @@ class Tail:
     path: Path
     _inode: int = 0
     _offset: int = 0
-    _rest: bytes = b""
+    _partial_line: bytes = b""
 
     def last_lines(self, count: int) -> list[str]:
         """Return the last `count` complete lines. Call `new_lines` for the lines that follow."""
@@ -33,7 +33,7 @@ class Tail:
 
     def new_lines(self) -> list[str]:
         """Return the complete lines appended since the last call, even across truncation or rotation."""
-        return [*self._read_renamed(), *self._read()]
+        return [*self._read_rotated(), *self._read()]
 
     def _start_of_last(self, count: int) -> int:
         """Find an offset that is followed by at least `count` complete lines, by reading backwards."""
@@ -41,11 +41,11 @@ class Tail:
             with self.path.open("rb") as file:
                 start = file.seek(0, os.SEEK_END)
                 # Count one extra newline, as the first chunk probably starts in the middle of a line.
-                breaks = 0
-                while start > 0 and breaks <= count:
+                newlines = 0
+                while start > 0 and newlines <= count:
                     size = min(start, READ_BYTES)
                     start = file.seek(start - size)
-                    breaks += file.read(size).count(b"\n")
+                    newlines += file.read(size).count(b"\n")
                 return start
         except OSError:
             # The error is reported when the lines are read.
@@ -61,7 +61,7 @@ class Tail:
         with file:
             yield from self._lines_of(file)
 
-    def _read_renamed(self) -> Iterator[str]:
+    def _read_rotated(self) -> Iterator[str]:
         """Yield the remaining lines of the previous file if the log has been rotated."""
         with contextlib.suppress(OSError):
             if self._inode in (0, self.path.stat().st_ino):
@@ -73,14 +73,14 @@ class Tail:
                         yield from self._lines_of(file)
 
     def _lines_of(self, file: IO[bytes]) -> Iterator[str]:
-        there = os.fstat(file.fileno())
-        if there.st_ino != self._inode or there.st_size < self._offset:
+        stat = os.fstat(file.fileno())
+        if stat.st_ino != self._inode or stat.st_size < self._offset:
             # The file was rotated or truncated.
-            self._offset, self._rest = (0 if self._inode else self._offset), b""
-        self._inode = there.st_ino
+            self._offset, self._partial_line = (0 if self._inode else self._offset), b""
+        self._inode = stat.st_ino
         file.seek(self._offset)
         while data := file.read(READ_BYTES):
             self._offset += len(data)
-            *whole, self._rest = (self._rest + data).split(b"\n")
-            for line in whole:
+            *complete, self._partial_line = (self._partial_line + data).split(b"\n")
+            for line in complete:
                 yield line.decode(errors="replace")

@@ -6,19 +6,19 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pycluster.runtime.release import VERSION
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.formats import FORMATS
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked, read_record
-from pycluster.supervisor.directory.state import has_other_hosts, load_cluster_map, problem_of_state
+from pycluster.supervisor.directory.state import has_other_hosts, load_cluster_map, state_file_problem
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.wording import few
+from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
     from pycluster.cluster.messages.versions import Versions
 
-ANSWER_S = 1.0
+BUS_TIMEOUT_S = 1.0
 """Timeout for the bus's reply."""
 SUPERVISOR, BUS = "supervisor", "bus"
 
@@ -28,7 +28,7 @@ def running_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict
 
     The version is empty for a release that does not record it.
     """
-    return {name: str(record.get("version", "")) for name, record in _living_records(directory, config)}
+    return {name: str(record.get("version", "")) for name, record in _running_records(directory, config)}
 
 
 def known_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, str]:
@@ -36,7 +36,7 @@ def known_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[s
     from pycluster.bus.runner.shared_lease import host_display_name
 
     running = running_versions(directory, config)
-    if BUS not in running or not has_other_hosts(directory) or (answer := ask_versions(directory)) is None:
+    if BUS not in running or not has_other_hosts(directory) or (answer := query_versions(directory)) is None:
         return running
     hosts = load_cluster_map(directory).hosts_by_id
     others = {
@@ -45,21 +45,21 @@ def known_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[s
     return {**running, **others}
 
 
-def ask_versions(directory: ClusterDirectory) -> "Versions | None":
+def query_versions(directory: ClusterDirectory) -> "Versions | None":
     """Query the bus for the versions of other hosts. Return None if it is down or too old to report them."""
     import trio
 
     from pycluster.cluster.messages.versions import Versions, VersionsQuestion
-    from pycluster.supervisor.links.bus_watch import NoStatusError, ask
+    from pycluster.supervisor.links.bus_watch import NoStatusError, query_bus
 
-    question = partial(ask, directory.bus_socket, VersionsQuestion(), Versions, timeout_s=ANSWER_S)
+    query = partial(query_bus, directory.bus_socket, VersionsQuestion(), Versions, timeout_s=BUS_TIMEOUT_S)
     try:
-        return trio.run(question)
+        return trio.run(query)
     except NoStatusError:
         return None
 
 
-def notes_on_versions(versions: Mapping[str, str]) -> list[str]:
+def mixed_version_notes(versions: Mapping[str, str]) -> list[str]:
     """Return one line per version if several versions are running, and nothing otherwise."""
     by_version: dict[str, list[str]] = {}
     for name, version in versions.items():
@@ -67,45 +67,45 @@ def notes_on_versions(versions: Mapping[str, str]) -> list[str]:
     if len(by_version) < 2:
         return []
     return [
-        f"{f'pycluster {version}' if version else 'an earlier pycluster'}: {few(names)}"
+        f"{f'pycluster {version}' if version else 'an earlier pycluster'}: {join_truncated(names)}"
         for version, names in by_version.items()
     ]
 
 
-def left_behind(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+def incompatible_nodes(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Return the running nodes whose release uses an incompatible protocol to elect primaries.
 
     A shard that mixed both protocols would get two primaries. Compatible releases record their version.
     """
-    records = _living_records(directory, config)
+    records = _running_records(directory, config)
     return [name for name, record in records if "run_id" in record and "version" not in record]
 
 
-def check_successor(directory: ClusterDirectory, config: ClusterConfig) -> None:
+def check_upgrade(directory: ClusterDirectory, config: ClusterConfig) -> None:
     """Check that this version can replace the running processes and read their files.
 
     Raises:
         InputError: the versions are incompatible; the message gives the reason.
     """
-    check_living(directory, config)
-    if problem := problem_of_state(directory, config):
+    check_running_processes(directory, config)
+    if problem := state_file_problem(directory, config):
         raise InputError(f"pycluster {VERSION} cannot take over this cluster: its bus.state {problem}")
 
 
-def check_living(directory: ClusterDirectory, config: ClusterConfig) -> None:
+def check_running_processes(directory: ClusterDirectory, config: ClusterConfig) -> None:
     """Raise `InputError` if this version cannot replace the running processes."""
-    if old := left_behind(directory, config):
-        down, up = (command_words(command, directory.path) for command in ("down", "up"))
+    if old := incompatible_nodes(directory, config):
+        down, up = (format_command(command, directory.path) for command in ("down", "up"))
         raise InputError(
-            f"{few(old)}: running an old version that cannot be upgraded online. Run `{down}` to "
+            f"{join_truncated(old)}: running an old version that cannot be upgraded online. Run `{down}` to "
             f"save the data and stop the nodes, then `{up}` to start this version"
         )
-    for _name, record in _living_records(directory, config):
-        if problem := unreadable(record):
+    for _name, record in _running_records(directory, config):
+        if problem := format_problem(record):
             raise InputError(f"pycluster {VERSION} cannot take over this cluster: {problem}")
 
 
-def unreadable(record: Mapping[str, Any]) -> str:
+def format_problem(record: Mapping[str, Any]) -> str:
     """Describe a file that the recorded process writes in a format too new for this version; empty if there
     is none.
     """
@@ -119,9 +119,9 @@ def unreadable(record: Mapping[str, Any]) -> str:
     return ""
 
 
-def _living_records(
+def _running_records(
     directory: ClusterDirectory, config: ClusterConfig
 ) -> Iterator[tuple[str, dict[str, Any]]]:
-    places: dict[str, Path] = {SUPERVISOR: directory.lock_file, BUS: directory.bus_pid_file}
-    places |= {plan.name: directory.node_file(plan) for plan in config.staying_nodes}
-    return ((name, read_record(path)) for name, path in places.items() if is_locked(path))
+    paths: dict[str, Path] = {SUPERVISOR: directory.lock_file, BUS: directory.bus_pid_file}
+    paths |= {plan.name: directory.node_file(plan) for plan in config.active_nodes}
+    return ((name, read_record(path)) for name, path in paths.items() if is_locked(path))

@@ -9,10 +9,10 @@ from pycluster.runtime.certificates import CertificateError, TlsFiles
 
 
 @attrs.define
-class CertificateWatch:
+class CertificateExpiry:
     """Caches the certificate's expiry time, and rereads the files only when they change."""
 
-    _known: tuple[object, float] | None = None
+    _cached: tuple[object, float] | None = None
 
     def seconds_left(self, settings: Mapping[str, str]) -> int:
         """Return the seconds until the certificate expires, or 0 if it is expired, unusable or not
@@ -21,12 +21,12 @@ class CertificateWatch:
         files = TlsFiles.of(settings)
         if files is None:
             return 0
-        facts = (files, files.stamps)
-        if self._known is None or self._known[0] != facts:
+        cache_key = (files, files.stamps)
+        if self._cached is None or self._cached[0] != cache_key:
             try:
-                ends_s = files.examine(between_hosts=False).ends_s
+                expires_s = files.examine(between_hosts=False).ends_s
             except CertificateError:
                 # `status` and `doctor` report the cause.
-                ends_s = 0.0
-            self._known = (facts, ends_s)
-        return max(int(self._known[1] - clock.unix_ms() / 1_000), 0)
+                expires_s = 0.0
+            self._cached = (cache_key, expires_s)
+        return max(int(self._cached[1] - clock.unix_ms() / 1_000), 0)

@@ -9,10 +9,10 @@ from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord, Role
 from pycluster.files.history import HISTORY_NAME, FailoverRecord, parse_failover_records, read_history
 from pycluster.runtime.release import VERSION
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.figures.gathering import Gathered
+from pycluster.supervisor.figures.gathering import Sample
 from pycluster.supervisor.figures.node_figures import NodeStats
 from pycluster.supervisor.look.tail import Tail
-from pycluster.supervisor.metrics.page import Page, labels_of
+from pycluster.supervisor.metrics.page import MetricsPage, format_labels
 
 REASONS = ("exited", "handed over", "hung", "not heard", "stopped", "unreachable")
 """The reasons for a failover. Each counter is exported from 0, because Prometheus sees no increase in a
@@ -23,7 +23,7 @@ WAIT_CHARS_MAX = 200
 
 
 @attrs.define
-class Failovers:
+class FailoverCounters:
     """Counts the primary changes that this host performed. Each host records only its own."""
 
     _tail: Tail
@@ -32,7 +32,7 @@ class Failovers:
     _last_unix_ms: int = attrs.field(default=0, init=False)
 
     @classmethod
-    def of(cls, directory: ClusterDirectory) -> "Failovers":
+    def of(cls, directory: ClusterDirectory) -> "FailoverCounters":
         """Create the counters for a cluster, initialized from its history file."""
         path = directory.path / HISTORY_NAME
         # Start tailing before reading the history, so that a concurrent entry is counted twice rather than
@@ -43,22 +43,22 @@ class Failovers:
         failovers._count(read_history(path))
         return failovers
 
-    def add_to(self, page: Page) -> None:
+    def add_to(self, page: MetricsPage) -> None:
         """Add the current failover counters to `page`."""
         self._count(parse_failover_records(self._tail.new_lines()))
-        name, meaning = "pycluster_failovers_total", "Primary changes performed by this host, by reason"
+        name, help_text = "pycluster_failovers_total", "Primary changes performed by this host, by reason"
         for reason, count in sorted(self._counts.items()):
-            page.add(name, "counter", meaning, count, labels_of(reason=reason))
-        name, meaning = "pycluster_lost_bytes_total", "Bytes of replication stream lost in failovers"
-        page.add(name, "counter", meaning, self._lost_bytes)
-        name, meaning = (
+            page.add(name, "counter", help_text, count, format_labels(reason=reason))
+        name, help_text = "pycluster_lost_bytes_total", "Bytes of replication stream lost in failovers"
+        page.add(name, "counter", help_text, self._lost_bytes)
+        name, help_text = (
             "pycluster_last_failover_timestamp_seconds",
             "Unix time of the last primary change performed by this host",
         )
-        page.add(name, "gauge", meaning, self._last_unix_ms / 1_000)
+        page.add(name, "gauge", help_text, self._last_unix_ms / 1_000)
 
-    def _count(self, passages: list[FailoverRecord]) -> None:
-        for each in passages:
+    def _count(self, records: list[FailoverRecord]) -> None:
+        for each in records:
             if each.before is None or each.reason == "started":
                 continue
             self._counts[each.reason] += 1
@@ -66,47 +66,53 @@ class Failovers:
             self._last_unix_ms = max(self._last_unix_ms, each.unix_ms)
 
 
-def add_cluster(page: Page, gathered: Gathered[NodeStats]) -> None:
+def add_cluster(page: MetricsPage, gathered: Sample[NodeStats]) -> None:
     """Add the metrics that come from the bus."""
     config, bus = gathered.config, gathered.bus
-    about = labels_of(cluster_id=config.cluster_id, version=VERSION)
-    page.add("pycluster_info", "gauge", "Cluster id and pycluster version of this host", 1, about)
+    info_labels = format_labels(cluster_id=config.cluster_id, version=VERSION)
+    page.add("pycluster_info", "gauge", "Cluster id and pycluster version of this host", 1, info_labels)
     page.add("pycluster_bus_up", "gauge", "Whether this host's bus is responding", int(bus is not None))
     if bus is None:
         return
     page.add("pycluster_epoch", "gauge", "Latest version of the cluster map", bus.current_epoch)
-    here = {plan.node_id for plan in config.staying_nodes}
+    local_ids = {plan.node_id for plan in config.active_nodes}
     primaries = {each.record.shard_id: each.record for each in bus.nodes if each.record.role is Role.PRIMARY}
     for each in bus.nodes:
-        if each.record.node_id in here:
+        if each.record.node_id in local_ids:
             _add_member(page, each.record, primaries.get(each.record.shard_id))
-    name, meaning = (
+    name, help_text = (
         "pycluster_waits",
         "Slots or ports that are unavailable for writes, and what they are waiting for",
     )
     for wait in bus.waits[:WAITS_MAX]:
         data = f"port {wait.plain_port}" if wait.plain_port else " ".join(map(str, wait.slots))
         if data:
-            labels = labels_of(data=data[:WAIT_CHARS_MAX], waits_for=wait.waits_for[:WAIT_CHARS_MAX])
-            page.add(name, "gauge", meaning, 1, labels)
-    name, meaning = "pycluster_replication_stalls", "Writable shards with running replicas out of sync"
-    page.add(name, "gauge", meaning, len(bus.stalls))
+            labels = format_labels(data=data[:WAIT_CHARS_MAX], waits_for=wait.waits_for[:WAIT_CHARS_MAX])
+            page.add(name, "gauge", help_text, 1, labels)
+    name, help_text = "pycluster_replication_stalls", "Writable shards with running replicas out of sync"
+    page.add(name, "gauge", help_text, len(bus.stalls))
 
 
-def instance_of(host: str, port: int) -> str:
+def instance_label(host: str, port: int) -> str:
     """Return a node's `instance` label. A wildcard address is replaced by the host name, to keep it
     unique.
     """
     return f"{socket.gethostname() if host in WILDCARD_HOSTS else host}:{port}"
 
 
-def _add_member(page: Page, node: NodeRecord, primary: NodeRecord | None) -> None:
-    instance = labels_of(instance=instance_of(node.host, node.port))
-    leader = instance_of(primary.host, primary.port) if primary and primary is not node else ""
+def _add_member(page: MetricsPage, node: NodeRecord, primary: NodeRecord | None) -> None:
+    instance = format_labels(instance=instance_label(node.host, node.port))
+    primary_label = instance_label(primary.host, primary.port) if primary and primary is not node else ""
     shard = f"port {node.plain_port}" if node.plain_port else node.shard_id
-    about = labels_of(node_id=node.node_id, role=node.role.value, primary=leader, shard=shard)
+    info_labels = format_labels(
+        node_id=node.node_id, role=node.role.value, primary=primary_label, shard=shard
+    )
     page.add(
-        "pycluster_node_info", "gauge", "Id, role, primary and shard of the node", 1, f"{instance},{about}"
+        "pycluster_node_info",
+        "gauge",
+        "Id, role, primary and shard of the node",
+        1,
+        f"{instance},{info_labels}",
     )
     is_online = int(node.health is Health.ONLINE)
     page.add(

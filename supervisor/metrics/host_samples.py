@@ -3,11 +3,11 @@
 from pycluster.files.lease_page import read_page
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import load_memory
-from pycluster.supervisor.metrics.page import Page, labels_of
+from pycluster.supervisor.directory.state import load_persistent_state
+from pycluster.supervisor.metrics.page import MetricsPage, format_labels
 
 
-def add_hosts(page: Page, directory: ClusterDirectory) -> None:
+def add_hosts(page: MetricsPage, directory: ClusterDirectory) -> None:
     """Add whether this host has a quorum, and the state of every host and witness in the cluster map.
 
     Raises:
@@ -16,10 +16,10 @@ def add_hosts(page: Page, directory: ClusterDirectory) -> None:
     """
     lease_until_ms, _reason = read_page(directory.path)
     has_quorum = lease_until_ms is None or clock.boottime_ms() < lease_until_ms
-    meaning = "Whether this host holds a lease from a majority of the voters"
-    page.add("pycluster_has_quorum", "gauge", meaning, int(has_quorum))
-    meaning = "0 if a majority of the voters has declared the host unreachable"
-    for host in load_memory(directory).committed_map.hosts:
+    help_text = "Whether this host holds a lease from a majority of the voters"
+    page.add("pycluster_has_quorum", "gauge", help_text, int(has_quorum))
+    help_text = "0 if a majority of the voters has declared the host unreachable"
+    for host in load_persistent_state(directory).committed_map.hosts:
         address = f"{host.bus_host}:{host.bus_port}" if host.bus_port else ""
-        labels = labels_of(host_id=host.host_id, address=address)
-        page.add("pycluster_host_up", "gauge", meaning, int(not host.is_fenced), labels)
+        labels = format_labels(host_id=host.host_id, address=address)
+        page.add("pycluster_host_up", "gauge", help_text, int(not host.is_fenced), labels)

@@ -8,7 +8,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.info import PARSE_ERRORS
 from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
 from pycluster.supervisor.metrics.exporter_names import COUNTERS, GAUGES
-from pycluster.supervisor.metrics.page import Page, escape, is_number, labels_of
+from pycluster.supervisor.metrics.page import MetricsPage, escape, format_labels, is_number
 
 COMMANDS_MAX = 150
 """Limit on the commands exported per node; the most frequently called ones are kept."""
@@ -21,7 +21,7 @@ BOUNDS_US = tuple(((1 << bits) + (1 << (bits - 7)) - 1) // 1_000 for bits in ran
 queries need a stable set.
 """
 
-_WORDS = {"ok": "1", "true": "1", "err": "0", "fail": "0", "false": "0"}
+_STATUS_VALUES = {"ok": "1", "true": "1", "err": "0", "fail": "0", "false": "0"}
 _FIELDS = {
     **{field: (f"redis_{name}", "gauge", f"The INFO field {field}") for field, name in GAUGES.items()},
     **{field: (f"redis_{name}", "counter", f"The INFO field {field}") for field, name in COUNTERS.items()},
@@ -42,13 +42,13 @@ _IDENTITY = (
 )
 
 
-def add_node(page: Page, stats: NodeStats, instance: str) -> list[str]:
+def add_node(page: MetricsPage, stats: NodeStats, instance: str) -> list[str]:
     """Add all metrics of a node, labelled with `instance`.
 
     Returns:
         The parse errors. A malformed field drops the rest of its group of samples, but no other group.
     """
-    node = labels_of(instance=instance)
+    node = format_labels(instance=instance)
     groups = (
         partial(_add_fields, page, stats.info),
         partial(_add_identity, page, stats.info),
@@ -69,32 +69,40 @@ def add_node(page: Page, stats: NodeStats, instance: str) -> list[str]:
     return problems
 
 
-def _add_cluster(page: Page, stats: NodeStats, node: str) -> None:
+def _add_cluster(page: MetricsPage, stats: NodeStats, node: str) -> None:
     for field, value in stats.cluster.items():
         name = {
             "cluster_stats_messages_sent": "cluster_messages_sent_total",
             "cluster_stats_messages_received": "cluster_messages_received_total",
         }.get(field, field)
-        page.add(f"redis_{name}", "gauge", f"The CLUSTER INFO field {field}", _WORDS.get(value, value), node)
+        page.add(
+            f"redis_{name}",
+            "gauge",
+            f"The CLUSTER INFO field {field}",
+            _STATUS_VALUES.get(value, value),
+            node,
+        )
 
 
 @lru_cache(maxsize=1_000)
-def _beginnings(node: str) -> dict[str, tuple[tuple[str, str, str], str]]:
+def _line_prefixes(node: str) -> dict[str, tuple[tuple[str, str, str], str]]:
     """Map each INFO field to its metric and to this node's sample line up to the value."""
     return {field: (metric, f"{metric[0]}{{{node}}} ") for field, metric in _FIELDS.items()}
 
 
-def _add_fields(page: Page, info: Mapping[str, str], node: str) -> None:
+def _add_fields(page: MetricsPage, info: Mapping[str, str], node: str) -> None:
     """Add the INFO fields that map directly to one sample each."""
-    known = _beginnings(node)
+    known = _line_prefixes(node)
     for field, value in info.items():
         if field in known:
-            metric, beginning = known[field]
-            value = _WORDS.get(value, value)
+            metric, prefix = known[field]
+            value = _STATUS_VALUES.get(value, value)
             if is_number(value):
-                page.metric(*metric).append(beginning + value)
+                page.metric(*metric).append(prefix + value)
         elif field.startswith("cluster_"):
-            page.add(f"redis_{field}", "gauge", f"The INFO field {field}", _WORDS.get(value, value), node)
+            page.add(
+                f"redis_{field}", "gauge", f"The INFO field {field}", _STATUS_VALUES.get(value, value), node
+            )
     fork_s = float(info.get("latest_fork_usec", "0")) / 1e6
     page.add("redis_latest_fork_seconds", "gauge", "Duration of the last fork", fork_s, node)
     uptime_s = int(info.get("uptime_in_seconds", "0"))
@@ -107,23 +115,27 @@ def _add_fields(page: Page, info: Mapping[str, str], node: str) -> None:
     page.add(name, "counter", "Total time that the event loop was busy", active_s, node)
 
 
-def _add_identity(page: Page, info: Mapping[str, str], node: str) -> None:
-    labels = labels_of(**{name: info[name] for name in _IDENTITY if name in info})
+def _add_identity(page: MetricsPage, info: Mapping[str, str], node: str) -> None:
+    labels = format_labels(**{name: info[name] for name in _IDENTITY if name in info})
     page.add("redis_instance_info", "gauge", "Version, role and identity of the node", 1, f"{node},{labels}")
     if info.get("role") == "slave":
-        about = labels_of(
+        sample_labels = format_labels(
             master_host=info.get("master_host", ""),
             master_port=info.get("master_port", ""),
             read_only=info.get("slave_read_only", ""),
         )
         page.add(
-            "redis_slave_info", "gauge", "The primary that the replica replicates from", 1, f"{node},{about}"
+            "redis_slave_info",
+            "gauge",
+            "The primary that the replica replicates from",
+            1,
+            f"{node},{sample_labels}",
         )
 
 
-def _add_replication(page: Page, info: Mapping[str, str], node: str) -> None:
+def _add_replication(page: MetricsPage, info: Mapping[str, str], node: str) -> None:
     if "master_link_status" in info:
-        primary = labels_of(master_host=info["master_host"], master_port=info["master_port"])
+        primary = format_labels(master_host=info["master_host"], master_port=info["master_port"])
         is_up = int(info["master_link_status"] == "up")
         page.add(
             "redis_master_link_up",
@@ -139,34 +151,40 @@ def _add_replication(page: Page, info: Mapping[str, str], node: str) -> None:
                 )
     sent = int(info.get("master_repl_offset", "0"))
     for number in range(min(int(info.get("connected_slaves", "0")), REPLICAS_MAX)):
-        replica = _parts(info.get(f"slave{number}", ""))
+        replica = _parse_pairs(info.get(f"slave{number}", ""))
         if "offset" not in replica:
             continue
         offset = int(replica["offset"])
-        labels = labels_of(slave_ip=replica["ip"], slave_port=replica["port"], slave_state=replica["state"])
-        name, about = "redis_connected_slave", f"{node},{labels}"
-        page.add(f"{name}_offset_bytes", "gauge", "Replication offset of the replica", offset, about)
+        labels = format_labels(
+            slave_ip=replica["ip"], slave_port=replica["port"], slave_state=replica["state"]
+        )
+        name, sample_labels = "redis_connected_slave", f"{node},{labels}"
+        page.add(f"{name}_offset_bytes", "gauge", "Replication offset of the replica", offset, sample_labels)
         page.add(
             f"{name}_lag_seconds",
             "gauge",
             "Time since the replica's last acknowledgement",
             replica["lag"],
-            about,
+            sample_labels,
         )
-        behind = _parts(info.get(f"slave{number}_behind", ""))
-        place = labels_of(replica=f"{replica['ip']}:{replica['port']}")
-        name, about = "pycluster_replica_lag", f"{node},{place}"
+        behind = _parse_pairs(info.get(f"slave{number}_behind", ""))
+        replica_label = format_labels(replica=f"{replica['ip']}:{replica['port']}")
+        name, sample_labels = "pycluster_replica_lag", f"{node},{replica_label}"
         page.add(
-            f"{name}_bytes", "gauge", "Replication lag of the replica in bytes", max(sent - offset, 0), about
+            f"{name}_bytes",
+            "gauge",
+            "Replication lag of the replica in bytes",
+            max(sent - offset, 0),
+            sample_labels,
         )
-        meaning = "How long the replica has been behind its primary"
-        page.add(f"{name}_seconds", "gauge", meaning, behind.get("seconds", "0"), about)
+        help_text = "How long the replica has been behind its primary"
+        page.add(f"{name}_seconds", "gauge", help_text, behind.get("seconds", "0"), sample_labels)
 
 
-def _add_databases(page: Page, info: Mapping[str, str], node: str) -> None:
+def _add_databases(page: MetricsPage, info: Mapping[str, str], node: str) -> None:
     fields = [field for field in info if field.startswith("db") and field[2:].isdecimal()] or ["db0"]
     for field in heapq.nsmallest(DATABASES_MAX, fields, key=lambda field: int(field[2:])):
-        counts, database = _parts(info.get(field, "")), f'{node},db="{field}"'
+        counts, database = _parse_pairs(info.get(field, "")), f'{node},db="{field}"'
         page.add(
             "redis_db_keys", "gauge", "Number of keys in the database", counts.get("keys", "0"), database
         )
@@ -186,24 +204,30 @@ def _add_databases(page: Page, info: Mapping[str, str], node: str) -> None:
             page.add(name, "gauge", "Number of keys with expiring fields", count, database)
 
 
-def _add_commands(page: Page, stats: NodeStats, node: str) -> None:
+def _add_commands(page: MetricsPage, stats: NodeStats, node: str) -> None:
     info = stats.info
-    stats = {field.removeprefix("cmdstat_"): info[field] for field in info if field.startswith("cmdstat_")}
-    if len(stats) > COMMANDS_MAX:
-        often = heapq.nlargest(COMMANDS_MAX, stats, key=lambda command: int(_parts(stats[command])["calls"]))
-        stats = {command: stats[command] for command in often}
-    metrics = [page.metric(*each) for each in _OF_COMMANDS]
-    for command, counts in stats.items():
+    command_stats = {
+        field.removeprefix("cmdstat_"): info[field] for field in info if field.startswith("cmdstat_")
+    }
+    if len(command_stats) > COMMANDS_MAX:
+        most_called = heapq.nlargest(
+            COMMANDS_MAX,
+            command_stats,
+            key=lambda command: int(_parse_pairs(command_stats[command])["calls"]),
+        )
+        command_stats = {command: command_stats[command] for command in most_called}
+    metrics = [page.metric(*each) for each in _COMMAND_METRICS]
+    for command, counts in command_stats.items():
         percentiles = info.get(f"latency_percentiles_usec_{command}", "")
         labels = f'{node},cmd="{escape(command)}"'
-        for lines, said in zip(
-            metrics, _lines_of(labels, counts, percentiles, stats.histograms.get(command)), strict=True
+        for lines, text in zip(
+            metrics, _command_lines(labels, counts, percentiles, stats.histograms.get(command)), strict=True
         ):
-            if said:
-                lines.append(said)
+            if text:
+                lines.append(text)
 
 
-_OF_COMMANDS = (
+_COMMAND_METRICS = (
     ("redis_commands_total", "counter", "Number of calls per command"),
     ("redis_commands_duration_seconds_total", "counter", "Total execution time per command"),
     ("redis_commands_rejected_calls_total", "counter", "Calls rejected before execution, per command"),
@@ -214,17 +238,19 @@ _OF_COMMANDS = (
 
 
 @lru_cache(maxsize=10_000)
-def _lines_of(labels: str, stats: str, percentiles: str, histogram: Histogram | None) -> tuple[str, ...]:
+def _command_lines(labels: str, stats: str, percentiles: str, histogram: Histogram | None) -> tuple[str, ...]:
     """Render a command's lines for each per-command metric. Cached, as most commands are idle between
     scrapes.
     """
-    counts = _parts(stats)
+    counts = _parse_pairs(stats)
     calls, usec = int(counts["calls"]), int(counts["usec"])
     values = (calls, usec / 1e6, int(counts["rejected_calls"]), int(counts["failed_calls"]))
-    lines = [f"{name}{{{labels}}} {value}" for (name, *_), value in zip(_OF_COMMANDS, values, strict=False)]
+    lines = [
+        f"{name}{{{labels}}} {value}" for (name, *_), value in zip(_COMMAND_METRICS, values, strict=False)
+    ]
     summary, name = [], "redis_latency_percentiles_usec"
     if percentiles:
-        for each, value in _parts(percentiles).items():
+        for each, value in _parse_pairs(percentiles).items():
             if is_number(each[1:]) and is_number(value):
                 summary.append(f'{name}{{{labels},quantile="{each[1:]}"}} {value}')
         summary += [f"{name}_sum{{{labels}}} {usec}", f"{name}_count{{{labels}}} {calls}"]
@@ -233,9 +259,9 @@ def _lines_of(labels: str, stats: str, percentiles: str, histogram: Histogram | 
 
 
 def _histogram(histogram: Histogram, usec: int, labels: str) -> str:
-    counts, seen = dict(histogram.buckets), 0
+    counts, cumulative = dict(histogram.buckets), 0
     bounds = (*BOUNDS_US, *(bound for bound in counts if bound > BOUNDS_US[-1]))
-    values = [seen := counts.get(bound, seen) for bound in bounds]
+    values = [cumulative := counts.get(bound, cumulative) for bound in bounds]
     return _histogram_text(labels, bounds) % (*values, histogram.calls, usec, histogram.calls)
 
 
@@ -247,9 +273,9 @@ def _histogram_text(labels: str, bounds: tuple[int, ...]) -> str:
     return "\n".join([*buckets, f"{name}_sum{{{labels}}} %s", f"{name}_count{{{labels}}} %s"])
 
 
-def _add_errors(page: Page, info: Mapping[str, str], node: str) -> None:
+def _add_errors(page: MetricsPage, info: Mapping[str, str], node: str) -> None:
     counts = {
-        field.removeprefix("errorstat_"): int(_parts(value)["count"])
+        field.removeprefix("errorstat_"): int(_parse_pairs(value)["count"])
         for field, value in info.items()
         if field.startswith("errorstat_")
     }
@@ -258,7 +284,7 @@ def _add_errors(page: Page, info: Mapping[str, str], node: str) -> None:
         page.add("redis_errors_total", "counter", "Error replies by error prefix", counts[error], labels)
 
 
-def _add_logs(page: Page, stats: NodeStats, node: str) -> None:
+def _add_logs(page: MetricsPage, stats: NodeStats, node: str) -> None:
     number, usec = stats.last_slow
     page.add("redis_slowlog_last_id", "gauge", "Id of the newest slow log entry", number, node)
     name = "redis_last_slow_execution_duration_seconds"
@@ -269,7 +295,7 @@ def _add_logs(page: Page, stats: NodeStats, node: str) -> None:
         if kind == "slow":
             page.add("redis_slowlog_length", "gauge", "Number of slow log entries", length, node)
     for spike in stats.spikes:
-        labels = f"{node},{labels_of(event_name=spike.event)}"
+        labels = f"{node},{format_labels(event_name=spike.event)}"
         page.add(
             "redis_latency_spike_last",
             "gauge",
@@ -281,20 +307,20 @@ def _add_logs(page: Page, stats: NodeStats, node: str) -> None:
         page.add(name, "gauge", "Duration of the event's last latency spike", spike.ms / 1_000, labels)
 
 
-def _add_limits(page: Page, limits: Mapping[str, str], node: str) -> None:
+def _add_limits(page: MetricsPage, limits: Mapping[str, str], node: str) -> None:
     for setting, value in limits.items():
         name = setting.replace("-", "_")
         if setting in _LIMITS:
             page.add(f"redis_config_{name}", "gauge", f"Value of the {setting} setting", value, node)
         elif setting.startswith("commandlog-"):
             page.add(f"redis_{name}", "gauge", f"Value of the {setting} setting", value, node)
-    words = limits.get("client-output-buffer-limit", "").split()
+    tokens = limits.get("client-output-buffer-limit", "").split()
     name = "redis_config_client_output_buffer_limit"
-    for kind, hard, soft, seconds in zip(*(words[place::4] for place in range(4)), strict=False):
+    for kind, hard, soft, seconds in zip(*(tokens[index::4] for index in range(4)), strict=False):
         for limit, value in (("hard", hard), ("soft", soft)):
-            labels = f"{node},{labels_of(**{'class': kind, 'limit': limit})}"
+            labels = f"{node},{format_labels(**{'class': kind, 'limit': limit})}"
             page.add(f"{name}_bytes", "gauge", "Client output buffer limit per client class", value, labels)
-        labels = f"{node},{labels_of(**{'class': kind, 'limit': 'soft'})}"
+        labels = f"{node},{format_labels(**{'class': kind, 'limit': 'soft'})}"
         page.add(
             f"{name}_overcome_seconds",
             "gauge",
@@ -304,5 +330,5 @@ def _add_limits(page: Page, limits: Mapping[str, str], node: str) -> None:
         )
 
 
-def _parts(text: str) -> dict[str, str]:
+def _parse_pairs(text: str) -> dict[str, str]:
     return dict(part.partition("=")[::2] for part in text.split(",")) if text else {}

@@ -10,7 +10,7 @@ _NUMBER = re.compile(r"-?\d{1,20}(\.\d+)?([eE][-+]?\d{1,2})?", re.ASCII)
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
-def labels_of(**labels: str) -> str:
+def format_labels(**labels: str) -> str:
     """Format labels as `name="value"` pairs, escaping the values."""
     return ",".join(f'{name}="{escape(value)}"' for name, value in labels.items())
 
@@ -25,28 +25,28 @@ def is_number(text: str) -> bool:
     return _NUMBER.fullmatch(text) is not None
 
 
-class Page:
+class MetricsPage:
     """Collects samples in any order and groups them by metric, as the format requires."""
 
     def __init__(self) -> None:
         self._metrics: dict[str, list[str]] = {}
 
-    def metric(self, name: str, kind: str, meaning: str) -> list[str]:
+    def metric(self, name: str, kind: str, help_text: str) -> list[str]:
         """Return a metric's list of lines, to append samples to. `kind` is its type, such as `counter` or
         `gauge`.
         """
         lines = self._metrics.get(name)
         if lines is None:
-            lines = self._metrics[name] = [f"# HELP {name} {meaning}\n# TYPE {name} {kind}"]
+            lines = self._metrics[name] = [f"# HELP {name} {help_text}\n# TYPE {name} {kind}"]
         return lines
 
-    def add(self, name: str, kind: str, meaning: str, value: float | str, labels: str = "") -> None:
+    def add(self, name: str, kind: str, help_text: str, value: float | str, labels: str = "") -> None:
         """Add a sample. It is skipped if `name` is invalid or `value` is not numeric."""
         if isinstance(value, str) and not is_number(value):
             return
         if name not in self._metrics and not _NAME.fullmatch(name):
             return
-        self.metric(name, kind, meaning).append(
+        self.metric(name, kind, help_text).append(
             f"{name}{{{labels}}} {value}" if labels else f"{name} {value}"
         )
 

@@ -12,10 +12,10 @@ from pycluster.files.lease_page import read_page
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import file_error
-from pycluster.supervisor.links.bus_watch import NoStatusError, ask
+from pycluster.supervisor.links.bus_watch import NoStatusError, query_bus
 
 BUS_TIMEOUT_S = 1.0
-FRESH_MS = 200
+CACHE_TTL_MS = 200
 """How long a result is cached. The endpoint is unauthenticated, so this limits the load on the bus."""
 
 
@@ -24,24 +24,24 @@ class Readiness:
 
     def __init__(self, directory: ClusterDirectory) -> None:
         self._directory = directory
-        self._asking = trio.Lock()
+        self._lock = trio.Lock()
         self._problems: Sequence[str] = ()
-        self._asked_ms = -FRESH_MS
+        self._checked_ms = -CACHE_TTL_MS
 
-    async def problems(self, here: Collection[NodeId]) -> Sequence[str]:
-        """Return the reasons why the host is not ready; empty if it is. `here` holds the ids of the host's
+    async def problems(self, local_ids: Collection[NodeId]) -> Sequence[str]:
+        """Return the reasons why the host is not ready; empty if it is. `local_ids` holds the ids of the host's
         nodes.
 
         Raises:
             SupervisorError: the directory cannot be read.
         """
-        async with self._asking:
-            if self._asked_ms + FRESH_MS <= clock.monotonic_ms():
-                self._problems = await self._ask(here)
-                self._asked_ms = clock.monotonic_ms()
+        async with self._lock:
+            if self._checked_ms + CACHE_TTL_MS <= clock.monotonic_ms():
+                self._problems = await self._check(local_ids)
+                self._checked_ms = clock.monotonic_ms()
             return self._problems
 
-    async def _ask(self, here: Collection[NodeId]) -> Sequence[str]:
+    async def _check(self, local_ids: Collection[NodeId]) -> Sequence[str]:
         try:
             until_ms, isolation = read_page(self._directory.path)
         except OSError as exc:
@@ -49,30 +49,30 @@ class Readiness:
         if until_ms is not None and until_ms <= clock.boottime_ms():
             return [isolation or "this host has no write lease yet"]
         try:
-            bus = await ask(
+            bus = await query_bus(
                 self._directory.bus_socket, BusStatusRequest(), BusStatus, timeout_s=BUS_TIMEOUT_S
             )
         except NoStatusError as exc:
             return [f"the bus is not responding: {exc}"]
-        return list(lacks({node.record.node_id: node.record for node in bus.nodes}, here))
+        return list(readiness_problems({node.record.node_id: node.record for node in bus.nodes}, local_ids))
 
 
-def lacks(nodes: Mapping[NodeId, NodeRecord], here: Collection[NodeId]) -> Iterator[str]:
+def readiness_problems(nodes: Mapping[NodeId, NodeRecord], local_ids: Collection[NodeId]) -> Iterator[str]:
     """Yield a problem for each local shard that has neither its primary nor an up-to-date replica on this
     host.
     """
     shards: dict[ShardId, list[NodeRecord]] = {}
-    for node_id in here:
+    for node_id in local_ids:
         if node_id in nodes:
             shards.setdefault(nodes[node_id].shard_id, []).append(nodes[node_id])
         else:
             yield f"node {node_id:.8} has not joined yet"
     for members in shards.values():
-        if not any(map(_has_all, members)):
+        if not any(map(_is_ready, members)):
             problem = "is not in sync or" if len(members) == 1 else "are not in sync or"
             yield f"{' and '.join(str(node.port) for node in members)} {problem} not serving yet"
 
 
-def _has_all(node: NodeRecord) -> bool:
+def _is_ready(node: NodeRecord) -> bool:
     is_primary = node.role is Role.PRIMARY and node.run_id is not None
     return node.health is Health.ONLINE and (is_primary or node.is_in_sync)

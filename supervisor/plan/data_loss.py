@@ -13,11 +13,16 @@ from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import NOEVICTION, own_settings, policy_of, settings_of
-from pycluster.supervisor.links.probe import ASKED_AT_ONCE_MAX, Target, execute
+from pycluster.supervisor.directory.node_settings import (
+    NOEVICTION,
+    effective_settings,
+    eviction_policy,
+    port_overrides,
+)
+from pycluster.supervisor.links.probe import CONCURRENT_PROBES_MAX, Target, execute
 from pycluster.supervisor.report.limits import describe_limit, describe_ports
-from pycluster.supervisor.settings.memory import size_of
-from pycluster.supervisor.wording import counted, few
+from pycluster.supervisor.settings.memory import parse_size
+from pycluster.supervisor.wording import join_truncated, pluralize
 
 QUERY_TIMEOUT_S = 2.0
 _RDB_HEADER_BYTES = 512
@@ -57,7 +62,7 @@ def predict_impact(
     Pass the cluster map as `all_hosts` if the change sets the cluster-wide `maxmemory`. The result then
     includes evictions on the other hosts.
     """
-    existing = {plan.node_id for plan in before.staying_nodes}
+    existing = {plan.node_id for plan in before.active_nodes}
     plans = [plan for plan in after.nodes if plan.node_id in existing]
     # All nodes of a port have the same settings.
     ports = {plan.plain_port: plan for plan in plans if not plan.is_leaving}
@@ -69,27 +74,29 @@ def predict_impact(
     ] + ([] if all_hosts is None else _remote_nodes(after, all_hosts))
     if not nodes:
         return Impact()
-    with ThreadPoolExecutor(ASKED_AT_ONCE_MAX) as pool:
+    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
         usage = dict(zip(nodes, pool.map(lambda node: _usage(directory, before, node), nodes), strict=True))
 
     notes, losses = [], []
     for port in sorted({node.plan.plain_port for node in nodes}):
-        of_port = {node: usage[node] for node in nodes if node.plan.plain_port == port}
-        label = describe_ports([node.name for node in of_port], before.ports_before(port))
+        port_usage = {node: usage[node] for node in nodes if node.plan.plain_port == port}
+        label = describe_ports([node.name for node in port_usage], before.client_ports(port))
         if port in closed:
-            losses += _deletion(label, list(of_port.values()))
+            losses += _deletion(label, list(port_usage.values()))
             continue
-        limit = _limit(after, next(iter(of_port)).plan)
+        limit = _limit(after, next(iter(port_usage)).plan)
         old = limits[port][0] if port in limits else 0
         is_lower = not 0 < old <= limit
-        if policy_of(after, port) == NOEVICTION:
+        if eviction_policy(after, port) == NOEVICTION:
             # Other hosts may have another policy.
-            remote = (each for node, each in of_port.items() if node.plan.node_id not in existing)
+            remote = (each for node, each in port_usage.items() if node.plan.node_id not in existing)
             evictions = _evictions(label, limit, (each for each in remote if each and each.evicts))
         else:
-            evictions = _evictions(label, limit, of_port.values())
-            if is_lower and (unknown := [node.name for node, each in of_port.items() if each is None]):
-                evictions.append(f"cannot measure {few(unknown)}: any data above the limit will be evicted")
+            evictions = _evictions(label, limit, port_usage.values())
+            if is_lower and (unknown := [node.name for node, each in port_usage.items() if each is None]):
+                evictions.append(
+                    f"cannot measure {join_truncated(unknown)}: any data above the limit will be evicted"
+                )
         losses += evictions
         # With `--cache`, a lower limit is a side effect that the user did not specify.
         if is_lower and (evictions or after.cache):
@@ -108,7 +115,7 @@ def _evictions(label: str, limit_bytes: int, usage: Iterable[_Usage | None]) -> 
 def _deletion(label: str, usage: Sequence[_Usage | None]) -> list[str]:
     known = [each for each in usage if each is not None]
     if keys := max((each.keys or 0 for each in known), default=0):
-        return [f"closing {label} deletes {counted(keys, 'key')}"]
+        return [f"closing {label} deletes {pluralize(keys, 'key')}"]
     is_primary_empty = any(each.is_primary and each.keys == 0 for each in known)
     if not is_primary_empty and any(each is None or each.keys is None for each in usage):
         return [f"closing {label} deletes any data that it holds"]
@@ -116,12 +123,14 @@ def _deletion(label: str, usage: Sequence[_Usage | None]) -> list[str]:
 
 
 def _limit(config: ClusterConfig, plan: NodePlan) -> int:
-    return size_of(settings_of(config, plan).get("maxmemory", "0"))
+    return parse_size(effective_settings(config, plan).get("maxmemory", "0"))
 
 
 def _local_node(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> _Node:
-    is_running = adoption.living_node(directory, plan) is not None
-    return _Node(name=plan.name, plan=plan, target=Target.to(config, plan) if is_running else None)
+    is_running = adoption.running_node(directory, plan) is not None
+    return _Node(
+        name=plan.name, plan=plan, target=Target.for_local_node(config, plan) if is_running else None
+    )
 
 
 def _remote_nodes(config: ClusterConfig, cluster_map: ClusterMap) -> list[_Node]:
@@ -130,12 +139,12 @@ def _remote_nodes(config: ClusterConfig, cluster_map: ClusterMap) -> list[_Node]
     nodes = []
     for shard in cluster_map.shards:
         primary = cluster_map.members_by_id.get(shard.primary_id)
-        if primary is None or primary.node_id in local or shard.plain_port in config.caches_of_memcached:
+        if primary is None or primary.node_id in local or shard.plain_port in config.memcached_only_ports:
             continue
         plan = NodePlan(node_id=primary.node_id, port=primary.port, plain_port=shard.plain_port)
-        if "maxmemory" not in own_settings(config, plan) and _limit(config, plan):
+        if "maxmemory" not in port_overrides(config, plan) and _limit(config, plan):
             host = primary.bus_host if primary.host in WILDCARD_HOSTS else primary.host
-            target = Target.anywhere(config, host, primary.port, is_plain=bool(shard.plain_port))
+            target = Target.for_node(config, host, primary.port, is_plain=bool(shard.plain_port))
             nodes.append(_Node(name=f"{host}:{primary.port}", plan=plan, target=target))
     return nodes
 

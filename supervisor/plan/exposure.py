@@ -6,18 +6,18 @@ from pycluster.runtime.member_login import secrets_of
 from pycluster.runtime.redis_conf import ConfigFileError
 from pycluster.runtime.text import split_on_spaces
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, user_name
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.links.probe import Target, execute, fields_of
+from pycluster.supervisor.links.probe import Target, execute, reply_to_dict
 from pycluster.supervisor.settings.open_users import (
-    lines_of_users,
-    note_on_strangers,
-    open_users,
-    outside_addresses,
+    acl_lines,
+    external_addresses,
+    open_access_warning,
+    passwordless_users,
 )
-from pycluster.supervisor.wording import few, listed
+from pycluster.supervisor.wording import join_truncated, join_with_and
 
 LEGACY_SECRET_WARNING = (
     "until all nodes run this version, anyone who knows the nodes' password can "
@@ -25,12 +25,10 @@ LEGACY_SECRET_WARNING = (
 )
 
 
-def notes_on_password(config: ClusterConfig) -> list[str]:
+def password_warnings(config: ClusterConfig) -> list[str]:
     """Return a warning if a password is set for a disabled default user."""
-    words = [
-        split_on_spaces(line) for line in lines_of_users(config.settings) if user_name(line) == DEFAULT_USER
-    ]
-    states = [word for line in words for word in line if word in ("on", "off")]
+    rules = [split_on_spaces(line) for line in acl_lines(config.settings) if user_name(line) == DEFAULT_USER]
+    states = [rule for line in rules for rule in line if rule in ("on", "off")]
     return (
         ["the default user is disabled, so this password cannot be used to log in"]
         if states[-1:] == ["off"]
@@ -38,48 +36,50 @@ def notes_on_password(config: ClusterConfig) -> list[str]:
     )
 
 
-def notes_on_memcached(config: ClusterConfig) -> list[str]:
+def memcached_auth_notes(config: ClusterConfig) -> list[str]:
     """Return a note on how memcached clients authenticate, if they have to."""
-    ports = [str(each.port) for each in config.open_to_memcached]
-    if not ports or DEFAULT_USER in open_users({**config.settings, "protected-mode": "no"}):
+    ports = [str(each.port) for each in config.open_memcached_ports]
+    if not ports or DEFAULT_USER in passwordless_users({**config.settings, "protected-mode": "no"}):
         return []
     return [
-        f"memcached clients on {listed(ports)} must authenticate: binary clients with SASL, and "
+        f"memcached clients on {join_with_and(ports)} must authenticate: binary clients with SASL, and "
         "text clients by first sending a `set` of the key `login` with the value USER PASSWORD, "
         "such as `default secret`"
     ]
 
 
-def notes_on_exposure(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+def exposure_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Return warnings about unintended access to the nodes or the console. Blocks."""
-    notes = [*_notes_on_strangers(directory, config), *_notes_on_console(directory, config)]
+    notes = [*_open_access_warnings(directory, config), *_console_warnings(directory, config)]
     if len(secrets_of(config.secret)) > 1:
         notes.append(LEGACY_SECRET_WARNING)
     return notes
 
 
-def _notes_on_strangers(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
-    addresses = outside_addresses(config.bind)
-    if not addresses or not config.nodes or _wants_certificate(config):
+def _open_access_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    addresses = external_addresses(config.bind)
+    if not addresses or not config.nodes or _requires_client_certificate(config):
         return []
-    note = note_on_strangers(addresses, _open_users(directory, config), _password_command(directory, config))
+    note = open_access_warning(
+        addresses, _open_users(directory, config), _password_command(directory, config)
+    )
     return [note] if note else []
 
 
-def _notes_on_console(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+def _console_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Warn about a console that other machines can open without a password."""
-    addresses = outside_addresses(config.console_bind) if config.console_port and config.console_bind else []
-    if not addresses or not config.nodes or _wants_certificate(config):
+    addresses = external_addresses(config.console_bind) if config.console_port and config.console_bind else []
+    if not addresses or not config.nodes or _requires_client_certificate(config):
         return []
     users = _open_users(directory, config)
     if not users:
         return []
-    remedy = f"require a password for {few(users)}"
+    remedy = f"require a password for {join_truncated(users)}"
     if users == [DEFAULT_USER]:
         remedy = f"set a password with {_password_command(directory, config)}"
-    loopback = command_words(f"up --console-port {config.console_port}", directory.path)
+    loopback = format_command(f"up --console-port {config.console_port}", directory.path)
     return [
-        f"the console at {few(addresses)} port {config.console_port} needs no password, and can show "
+        f"the console at {join_truncated(addresses)} port {config.console_port} needs no password, and can show "
         f"key names and command arguments: {remedy}, or bind it to loopback with `{loopback}`"
     ]
 
@@ -87,30 +87,30 @@ def _notes_on_console(directory: ClusterDirectory, config: ClusterConfig) -> lis
 def _password_command(directory: ClusterDirectory, config: ClusterConfig) -> str:
     """Return the command that sets the default user's password, in backticks."""
     if USER_SETTING_PREFIX + DEFAULT_USER in config.common:
-        return "`" + command_words("acl set default resetpass '>PASSWORD'", directory.path) + "`"
-    return f"`{command_words('up', directory.path)} --requirepass-file FILE`"
+        return "`" + format_command("acl set default resetpass '>PASSWORD'", directory.path) + "`"
+    return f"`{format_command('up', directory.path)} --requirepass-file FILE`"
 
 
-def _wants_certificate(config: ClusterConfig) -> bool:
+def _requires_client_certificate(config: ClusterConfig) -> bool:
     settings = config.settings
-    wants_tls = bool(settings.get("tls-cert-file")) and settings.get("tls-required") != "no"
-    return wants_tls and settings.get("tls-auth-clients", "yes") == "yes"
+    requires_tls = bool(settings.get("tls-cert-file")) and settings.get("tls-required") != "no"
+    return requires_tls and settings.get("tls-auth-clients", "yes") == "yes"
 
 
 def _open_users(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Return the users without a password, according to a running node or, failing that, the settings."""
-    living = next((plan for plan in config.nodes if adoption.living_node(directory, plan)), None)
-    if living is not None:
+    running = next((plan for plan in config.nodes if adoption.running_node(directory, plan)), None)
+    if running is not None:
         try:
             settings, users = execute(
-                Target.to(config, living), [("CONFIG", "GET", "protected-mode"), ("ACL", "LIST")]
+                Target.for_local_node(config, running), [("CONFIG", "GET", "protected-mode"), ("ACL", "LIST")]
             )
         except OSError:
             pass
         else:
-            is_protected = fields_of(settings).get("protected-mode") == "yes"
+            is_protected = reply_to_dict(settings).get("protected-mode") == "yes"
             lines = [split_on_spaces(str(line)) for line in users] if isinstance(users, list) else []
-            return [] if is_protected else [words[1] for words in lines if {"on", "nopass"} <= {*words[2:]}]
+            return [] if is_protected else [rules[1] for rules in lines if {"on", "nopass"} <= {*rules[2:]}]
 
     from pycluster.node.kept_settings import read_kept
 
@@ -118,4 +118,4 @@ def _open_users(directory: ClusterDirectory, config: ClusterConfig) -> list[str]
     # The node itself reports errors in the file when it starts.
     with suppress(ConfigFileError, OSError):
         given |= read_kept(directory.node_directory(config.nodes[0]))
-    return open_users(given)
+    return passwordless_users(given)

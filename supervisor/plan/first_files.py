@@ -12,18 +12,18 @@ from pycluster.runtime import clock
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.links.probe import ASKED_AT_ONCE_MAX, Target, execute
+from pycluster.supervisor.links.probe import CONCURRENT_PROBES_MAX, Target, execute
 from pycluster.supervisor.processes.stopping import disk_problem
 from pycluster.supervisor.progress import make_progress
 from pycluster.supervisor.report.node_replies import info_fields
 
-LOOK_INTERVAL_S = 0.05
+POLL_INTERVAL_S = 0.05
 # How long a node may be unresponsive, for example while it runs a script or restarts. There is no timeout
 # while it is writing.
-PATIENCE_MS = 15_000
+UNRESPONSIVE_TIMEOUT_MS = 15_000
 
 
-def write_first_files(
+def write_initial_files(
     directory: ClusterDirectory,
     before: ClusterConfig,
     after: ClusterConfig,
@@ -38,16 +38,18 @@ def write_first_files(
 
     Returns a message for each node without a complete file, or None if no node had to write one.
     """
-    files = begin_first_files(directory, before, after, dropped=dropped)
+    files = start_initial_files(directory, before, after, dropped=dropped)
     if not files:
-        files = _begin_again(directory, after, given)
+        files = _retry_incomplete(directory, after, given)
     if not files:
         return None
     _wait(list(files.values()))
-    return problems_of(directory, files)
+    return describe_write_failures(directory, files)
 
 
-def problems_of(directory: ClusterDirectory, files: Mapping[NodePlan, "FirstFile"]) -> list[str]:
+def describe_write_failures(
+    directory: ClusterDirectory, files: Mapping[NodePlan, "InitialFile"]
+) -> list[str]:
     """Return a message for each node that failed to write its file."""
     return [
         f"{plan.name} {file.problem}: "
@@ -57,58 +59,62 @@ def problems_of(directory: ClusterDirectory, files: Mapping[NodePlan, "FirstFile
     ]
 
 
-def begin_first_files(
+def start_initial_files(
     directory: ClusterDirectory,
     before: ClusterConfig,
     after: ClusterConfig,
     *,
     dropped: Collection[str] = (),
-) -> Mapping[NodePlan, "FirstFile"]:
+) -> Mapping[NodePlan, "InitialFile"]:
     """Start the writes. Blocks until each node has replied or timed out."""
-    kind = _wanted(after)
-    if kind is None or (kind is _wanted(before) and not {"appendonly", "save"}.intersection(dropped)):
+    kind = _required_file_kind(after)
+    if kind is None or (
+        kind is _required_file_kind(before) and not {"appendonly", "save"}.intersection(dropped)
+    ):
         return {}
-    files = _files_of_living(directory, after, kind)
-    look(list(files.values()))
+    files = _files_of_running_nodes(directory, after, kind)
+    poll_all(list(files.values()))
     return files
 
 
-def _begin_again(
+def _retry_incomplete(
     directory: ClusterDirectory, config: ClusterConfig, given: Collection[str]
-) -> Mapping[NodePlan, "FirstFile"]:
+) -> Mapping[NodePlan, "InitialFile"]:
     """Retry on the nodes whose files are incomplete. Blocks until each node has replied or timed out."""
-    kind = _wanted(config)
+    kind = _required_file_kind(config)
     if kind is None or kind.SETTING not in given:
         return {}
-    files = _files_of_living(directory, config, kind)
-    with ThreadPoolExecutor(ASKED_AT_ONCE_MAX) as pool:
-        began = list(pool.map(FirstFile.begin_again, files.values()))
-    return {plan: file for (plan, file), has_begun in zip(files.items(), began, strict=True) if has_begun}
-
-
-def _files_of_living(
-    directory: ClusterDirectory, config: ClusterConfig, kind: "type[FirstFile]"
-) -> Mapping[NodePlan, "FirstFile"]:
-    alive = adoption.living_nodes(directory, config)
+    files = _files_of_running_nodes(directory, config, kind)
+    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
+        retried = list(pool.map(InitialFile.retry, files.values()))
     return {
-        plan: kind(target=Target.to(config, plan), heard_ms=clock.monotonic_ms())
-        for plan in config.staying_nodes
+        plan: file for (plan, file), was_retried in zip(files.items(), retried, strict=True) if was_retried
+    }
+
+
+def _files_of_running_nodes(
+    directory: ClusterDirectory, config: ClusterConfig, kind: "type[InitialFile]"
+) -> Mapping[NodePlan, "InitialFile"]:
+    alive = adoption.running_nodes(directory, config)
+    return {
+        plan: kind(target=Target.for_local_node(config, plan), last_active_ms=clock.monotonic_ms())
+        for plan in config.active_nodes
         if plan.node_id in alive
     }
 
 
-def _wanted(config: ClusterConfig) -> "type[FirstFile] | None":
+def _required_file_kind(config: ClusterConfig) -> "type[InitialFile] | None":
     """Return the kind of file that a node would load after a crash."""
     if config.settings.get("appendonly") == "yes":
-        return FirstLog
-    return FirstDump if config.saves_on_stop else None
+        return InitialAof
+    return InitialSnapshot if config.saves_on_stop else None
 
 
 @attrs.define(kw_only=True)
-class FirstFile(abc.ABC):
+class InitialFile(abc.ABC):
     """Tracks a persistence file that a node writes for the first time.
 
-    `heard_ms` is when the node last reported that it is writing. `keys` holds the written and total key
+    `last_active_ms` is when the node last reported that it is writing. `keys` holds the written and total key
     counts.
     """
 
@@ -118,24 +124,24 @@ class FirstFile(abc.ABC):
     """Commands that retry the write, if polling the progress does not trigger it."""
 
     target: Target
-    heard_ms: int
+    last_active_ms: int
     keys: tuple[int, int] = (0, 0)
-    is_whole: bool = False
+    is_complete: bool = False
     problem: str = ""
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Poll the node's progress. Blocks briefly."""
         now_ms = clock.monotonic_ms()
         try:
-            is_at_work = self._ask()
+            is_writing = self._query_progress()
         except OSError:
-            is_at_work = False
-        if is_at_work:
-            self.heard_ms = now_ms
-        elif now_ms - self.heard_ms >= PATIENCE_MS:
+            is_writing = False
+        if is_writing:
+            self.last_active_ms = now_ms
+        elif now_ms - self.last_active_ms >= UNRESPONSIVE_TIMEOUT_MS:
             self.problem = "did not start writing its data"
 
-    def begin_again(self) -> bool:
+    def retry(self) -> bool:
         """Retry the write if the file is incomplete. Return True if it has to be waited for. Blocks."""
         try:
             [info] = execute(self.target, [("INFO", "persistence")])
@@ -153,7 +159,7 @@ class FirstFile(abc.ABC):
     def is_missing(fields: Mapping[str, str]) -> bool:
         """True if INFO persistence shows that the node has no complete file."""
 
-    def _ask(self) -> bool:
+    def _query_progress(self) -> bool:
         """True if the node is writing the file or has finished. Raises `OSError`."""
         [info] = execute(self.target, [("INFO", "persistence")])
         return isinstance(info, str) and self.handle_info(info_fields(info))
@@ -164,19 +170,19 @@ class FirstFile(abc.ABC):
         finished.
         """
 
-    def _count(self, fields: Mapping[str, str]) -> None:
+    def _record_progress(self, fields: Mapping[str, str]) -> None:
         """Record the node's progress."""
         written, total = (
             int(fields.get(f"current_save_keys_{name}", "0")) for name in ("processed", "total")
         )
         self.keys = (written, total) if total else self.keys
 
-    def _end(self) -> None:
+    def _mark_complete(self) -> None:
         self.keys = (self.keys[1], self.keys[1])
-        self.is_whole = True
+        self.is_complete = True
 
 
-class FirstLog(FirstFile):
+class InitialAof(InitialFile):
     """An AOF, which is unusable until its first base file is complete."""
 
     SETTING = "appendonly"
@@ -197,69 +203,69 @@ class FirstLog(FirstFile):
         if fields.get("aof_last_write_status") == "err":
             self.problem = "cannot write its append-only file"
         elif "1" in (fields.get("aof_rewrite_in_progress"), fields.get("aof_rewrite_scheduled")):
-            self._count(fields)
+            self._record_progress(fields)
         elif fields.get("aof_last_bgrewrite_status") == "err":
             self.problem = "could not rewrite its append-only file"
         else:
-            self._end()
+            self._mark_complete()
         return True
 
 
 @attrs.define(kw_only=True)
-class FirstDump(FirstFile):
+class InitialSnapshot(InitialFile):
     """An RDB snapshot. It must be triggered explicitly, because save points only count new changes.
 
-    `number` is the `rdb_saves` value of the awaited save, or 0 before the save is requested.
+    `awaited_save` is the `rdb_saves` value of the awaited save, or 0 before the save is requested.
     """
 
     SETTING = "save"
 
-    number: int = 0
+    awaited_save: int = 0
 
     @staticmethod
     def is_missing(fields: Mapping[str, str]) -> bool:
         return fields.get("rdb_last_bgsave_status") == "err"
 
-    def _ask(self) -> bool:
-        if self.number:
-            return super()._ask()
+    def _query_progress(self) -> bool:
+        if self.awaited_save:
+            return super()._query_progress()
         reply, info = execute(self.target, [("BGSAVE", "SCHEDULE"), ("INFO", "persistence")])
         fields = info_fields(info) if isinstance(info, str) else {}
         if not fields or fields.get("loading") == "1":
             return bool(fields)
         # An RDB save that is already running is sufficient. Any other kind of save has to finish first.
-        is_later = isinstance(reply, str) and "scheduled" in reply
-        self.number = int(fields["rdb_saves"]) + is_later
+        is_scheduled = isinstance(reply, str) and "scheduled" in reply
+        self.awaited_save = int(fields["rdb_saves"]) + is_scheduled
         return self.handle_info(fields)
 
     def handle_info(self, fields: Mapping[str, str]) -> bool:
         if fields.get("rdb_bgsave_in_progress") == "1":
-            self._count(fields)
-        elif int(fields["rdb_saves"]) < self.number:
+            self._record_progress(fields)
+        elif int(fields["rdb_saves"]) < self.awaited_save:
             return False
         elif fields.get("rdb_last_bgsave_status") == "err":
             self.problem = "could not save its data"
         else:
-            self._end()
+            self._mark_complete()
         return True
 
 
-def _wait(files: Sequence[FirstFile]) -> None:
+def _wait(files: Sequence[InitialFile]) -> None:
     """Wait until every file is complete or has failed."""
     with make_progress("writing") as progress:
-        while left := unwritten(files):
-            look(left)
+        while pending := unwritten(files):
+            poll_all(pending)
             written, total = (sum(counts) for counts in zip(*(file.keys for file in files), strict=True))
             progress.show(written, total, "keys written to disk")
-            time.sleep(LOOK_INTERVAL_S)
+            time.sleep(POLL_INTERVAL_S)
 
 
-def unwritten(files: Iterable[FirstFile]) -> list[FirstFile]:
+def unwritten(files: Iterable[InitialFile]) -> list[InitialFile]:
     """Return the files that are still being written."""
-    return [file for file in files if not (file.is_whole or file.problem)]
+    return [file for file in files if not (file.is_complete or file.problem)]
 
 
-def look(files: Sequence[FirstFile]) -> None:
+def poll_all(files: Sequence[InitialFile]) -> None:
     """Poll all nodes concurrently, because some may hang. Blocks briefly."""
-    with ThreadPoolExecutor(ASKED_AT_ONCE_MAX) as pool:
-        list(pool.map(FirstFile.look, files))
+    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
+        list(pool.map(InitialFile.poll, files))

@@ -13,9 +13,9 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 
 if TYPE_CHECKING:
-    from pycluster.supervisor.plan.joining import Guest
+    from pycluster.supervisor.plan.joining import JoiningHost
 
-BUS_PORT_ABOVE = 10_000
+BUS_PORT_OFFSET = 10_000
 """Default offset of a joining host's bus port from its first node's port, as in Redis."""
 SECRET_CHARS_MIN = 16
 
@@ -40,9 +40,9 @@ class HostOptions:
     primaries: int = 0
     takes_guests: bool = False
 
-    def arrive(
+    def contact_cluster(
         self, bind_host: str, port: int, settings: Mapping[str, str], *, makes_certificate: bool = False
-    ) -> "Guest | None":
+    ) -> "JoiningHost | None":
         """Contact the cluster given by `--join` and fetch its description. Return None without `--join`.
 
         `settings` are this host's settings. `makes_certificate` means that it generates its own TLS files.
@@ -62,13 +62,13 @@ class HostOptions:
                 "--join requires --secret-file; use a copy of the file `secret` from the cluster's directory"
             )
 
-        from pycluster.supervisor.plan.joining import Guest, Invitation
+        from pycluster.supervisor.plan.joining import JoiningHost, JoinTarget
 
-        bus_port = port + BUS_PORT_ABOVE if self.bus_port is None else self.bus_port
+        bus_port = port + BUS_PORT_OFFSET if self.bus_port is None else self.bus_port
         if not 0 < bus_port <= PORT_MAX:
             raise InputError("--join requires a valid bus port; set one with --bus-port")
-        return Guest.arrive(
-            Invitation.read(self.join, self.secret, settings, makes_certificate=makes_certificate),
+        return JoiningHost.contact(
+            JoinTarget.parse(self.join, self.secret, settings, makes_certificate=makes_certificate),
             bind_host=bind_host,
             announce_host=self.announce_host or "",
             bus_port=bus_port,
@@ -93,11 +93,11 @@ class HostOptions:
             bus_secret=config.bus_secret or self.secret or (clock.new_secret() if needs_secret else ""),
             announce_host=config.announce_host if self.announce_host is None else self.announce_host,
         )
-        check_port_of_bus(config)
+        check_bus_port_conflict(config)
         return config
 
 
-def check_port_of_bus(config: ClusterConfig) -> None:
+def check_bus_port_conflict(config: ClusterConfig) -> None:
     """Raise `InputError` if the bus port is also a node port or a client port."""
     if config.bus_port in {*(plan.port for plan in config.nodes), *config.shared_ports} - {0}:
         raise InputError(f"port {config.bus_port} is already assigned to a node; choose another --bus-port")

@@ -22,10 +22,10 @@ if TYPE_CHECKING:
     from pycluster.cluster.charter.charter import ClusterMap
     from pycluster.cluster.messages.hosts import ClusterInfoReply, ClusterSecrets, NodeSlots
 
-ANSWER_S = 10
-TAKEOVER_MS, LOOK_S = 15_000, 0.5
+REPLY_TIMEOUT_S = 10
+ELECTION_TIMEOUT_MS, POLL_INTERVAL_S = 15_000, 0.5
 """How long to wait for a new coordinator after the current one is lost, and how often to poll."""
-SAME_EVERYWHERE = {
+UNIFORM_SETTINGS = {
     "consistency": "eventual",
     "ack-replicas": "1",
     "cluster-node-timeout": str(NODE_TIMEOUT_MS),
@@ -33,13 +33,13 @@ SAME_EVERYWHERE = {
     "appendfsync": "everysec",
 }
 """Settings that must match on all hosts because the coordinator relies on them, with their defaults."""
-OF_ONE_HOST = ("aclfile", "unixsocket", "dir", *tls_settings.OF_ONE_HOST)
+PER_HOST_SETTINGS = ("aclfile", "unixsocket", "dir", *tls_settings.PER_HOST_SETTINGS)
 """Settings that name local files, and so are not copied from other hosts."""
 
 T = TypeVar("T")
 
 
-class TlsNeededError(InputError):
+class TlsRequiredError(InputError):
     """The other hosts only accept TLS connections."""
 
 
@@ -48,10 +48,10 @@ class UnreachableError(InputError):
 
 
 @attrs.frozen(kw_only=True)
-class Invitation:
+class JoinTarget:
     """The address of one of the cluster's buses, and the secret needed to join.
 
-    With `is_guest`, `secret` is the nodes' password instead. `settings` are this host's own; their TLS
+    With `uses_password`, `secret` is the nodes' password instead. `settings` are this host's own; their TLS
     settings determine how to connect. With `makes_certificate`, the certificate is generated instead of
     configured.
     """
@@ -59,12 +59,12 @@ class Invitation:
     host: str
     port: int
     secret: str = attrs.field(repr=False)
-    is_guest: bool = False
+    uses_password: bool = False
     settings: Mapping[str, str] = attrs.field(factory=dict, repr=False)
     makes_certificate: bool = False
 
     @classmethod
-    def read(
+    def parse(
         cls, address: str, secret: str, settings: Mapping[str, str], *, makes_certificate: bool = False
     ) -> Self:
         """Parse the value of `--join`. Raises `InputError`."""
@@ -85,15 +85,15 @@ class Invitation:
 
 
 @attrs.define
-class Guest:
+class JoiningHost:
     """The state of this host while it joins a cluster."""
 
-    invitation: Invitation
+    target: JoinTarget
     identity: "PeerIdentity"
     cluster: "ClusterInfoReply"
 
     @classmethod
-    def arrive(cls, invitation: Invitation, *, bind_host: str, announce_host: str, bus_port: int) -> Self:
+    def contact(cls, target: JoinTarget, *, bind_host: str, announce_host: str, bus_port: int) -> Self:
         """Contact the cluster and fetch its description.
 
         Raises:
@@ -104,46 +104,50 @@ class Guest:
         from pycluster.cluster.messages.hosts import ClusterInfoReply, ClusterInfoRequest
         from pycluster.cluster.view import WILDCARD_HOSTS
 
-        stranger = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
-        ask = partial(_ask, me=stranger, request=ClusterInfoRequest(), kind=ClusterInfoReply)
+        new_identity = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
+        query = partial(
+            _query_bus, identity=new_identity, request=ClusterInfoRequest(), kind=ClusterInfoReply
+        )
         try:
-            cluster, told, local_host = ask(invitation)
-        except TlsNeededError as refusal:
+            cluster, secrets, local_host = query(target)
+        except TlsRequiredError as refusal:
             # Retry with a generated certificate, so that the user need not know that the cluster uses
             # `--tls`.
-            if invitation.settings.get("tls-cert-file") or invitation.is_guest:
+            if target.settings.get("tls-cert-file") or target.uses_password:
                 raise
-            invitation = attrs.evolve(invitation, makes_certificate=True)
+            target = attrs.evolve(target, makes_certificate=True)
             try:
-                cluster, told, local_host = ask(invitation)
+                cluster, secrets, local_host = query(target)
             except InputError:
                 raise refusal from None
-        if told is not None:
-            cluster = attrs.evolve(cluster, secret=told.secret, settings=told.settings)
+        if secrets is not None:
+            cluster = attrs.evolve(cluster, secret=secrets.secret, settings=secrets.settings)
         if not announce_host and is_loopback(bind_host) and not is_loopback(local_host):
             raise InputError(
                 f"the cluster's other hosts cannot reach nodes that listen on {bind_host}; add "
                 f"--bind {local_host}"
             )
         host = announce_host or (local_host if bind_host in WILDCARD_HOSTS else bind_host)
-        return cls(invitation, attrs.evolve(stranger, bus_host=host, bus_port=bus_port), cluster)
+        return cls(target, attrs.evolve(new_identity, bus_host=host, bus_port=bus_port), cluster)
 
     def settings(self, up_options: Mapping[str, str]) -> dict[str, str]:
         """Merge the cluster's settings with this host's options. Raises `InputError` if they conflict."""
         shared = self.cluster.settings
-        for name, default in SAME_EVERYWHERE.items():
-            there = shared.get(name, default)
-            if up_options.get(name, there) != there:
+        for name, default in UNIFORM_SETTINGS.items():
+            cluster_value = shared.get(name, default)
+            if up_options.get(name, cluster_value) != cluster_value:
                 raise InputError(
-                    f"--{name} must be the same on all hosts, and the cluster uses --{name} {there}"
+                    f"--{name} must be the same on all hosts, and the cluster uses --{name} {cluster_value}"
                 )
-        settings = {name: value for name, value in shared.items() if name not in OF_ONE_HOST} | {**up_options}
+        settings = {name: value for name, value in shared.items() if name not in PER_HOST_SETTINGS} | {
+            **up_options
+        }
         if USERS in up_options:
             # Keep the cluster's users in addition to those that this host defines.
             named = each_line(up_options[USERS])
             names = {user_name(line) for line in named}
-            kept = [line for line in each_line(shared.get(USERS, "")) if user_name(line) not in names]
-            lines = "\n".join(kept)
+            inherited = [line for line in each_line(shared.get(USERS, "")) if user_name(line) not in names]
+            lines = "\n".join(inherited)
             if "requirepass" in up_options:
                 lines = with_password(lines, up_options["requirepass"])
             settings[USERS] = "\n".join([*each_line(lines), *named])
@@ -187,59 +191,59 @@ class Guest:
     ) -> tuple["ClusterMap", ClusterConfig]:
         """Join the cluster with the nodes of `config` and the slots that they own.
 
-        Returns the first cluster map that includes this host, and the updated config. Call `move_in` next.
+        Returns the first cluster map that includes this host, and the updated config. Call `write_joined_state` next.
 
         Raises:
             InputError: the cluster rejected this host. Nothing was changed.
         """
         from pycluster.bus.runner.runner import COULD_NOT_DECIDE
         from pycluster.cluster.messages.hosts import JoinReply, JoinRequest
-        from pycluster.supervisor.directory.state import planned
+        from pycluster.supervisor.directory.state import to_planned_nodes
 
-        request = JoinRequest(nodes=tuple(planned(config, config.nodes)), slots=tuple(slots))
-        end_ms = clock.monotonic_ms() + TAKEOVER_MS
+        request = JoinRequest(nodes=tuple(to_planned_nodes(config, config.nodes)), slots=tuple(slots))
+        deadline_ms = clock.monotonic_ms() + ELECTION_TIMEOUT_MS
         while True:
-            there = self._coordinator()
+            peer = self._coordinator()
             try:
-                found = attrs.evolve(request, contacted_address=there.host)
-                answer, told, _ = _ask(there, self.identity, found, JoinReply)
+                addressed_request = attrs.evolve(request, contacted_address=peer.host)
+                reply, secrets, _ = _query_bus(peer, self.identity, addressed_request, JoinReply)
             except UnreachableError:
-                if there == self.invitation or clock.monotonic_ms() > end_ms:
+                if peer == self.target or clock.monotonic_ms() > deadline_ms:
                     raise
                 # The coordinator may be the dead host that this one replaces; the other hosts will soon elect
                 # a new one.
-                time.sleep(LOOK_S)
-                self._learn_coordinator()
+                time.sleep(POLL_INTERVAL_S)
+                self._refresh_coordinator()
                 continue
             # Hosts that have just started or lost their coordinator may have elected another in the meantime.
-            is_undecided = answer.problem.startswith(COULD_NOT_DECIDE) and clock.monotonic_ms() <= end_ms
-            if not (is_undecided and self._learn_coordinator()):
+            is_undecided = reply.problem.startswith(COULD_NOT_DECIDE) and clock.monotonic_ms() <= deadline_ms
+            if not (is_undecided and self._refresh_coordinator()):
                 break
-        if answer.cluster_map is None:
-            raise InputError(f"the cluster rejected this host: {answer.problem}")
-        if told is not None:
-            config = attrs.evolve(config, secret=told.secret, bus_secret=told.bus_secret)
-        return answer.cluster_map, attrs.evolve(config, cluster_id=answer.cluster_map.cluster_id)
+        if reply.cluster_map is None:
+            raise InputError(f"the cluster rejected this host: {reply.problem}")
+        if secrets is not None:
+            config = attrs.evolve(config, secret=secrets.secret, bus_secret=secrets.bus_secret)
+        return reply.cluster_map, attrs.evolve(config, cluster_id=reply.cluster_map.cluster_id)
 
-    def _learn_coordinator(self) -> bool:
+    def _refresh_coordinator(self) -> bool:
         """Look up the current coordinator. Return True if it has changed."""
         from pycluster.cluster.messages.hosts import ClusterInfoReply, ClusterInfoRequest
 
-        newer, _, _ = _ask(self.invitation, self.identity, ClusterInfoRequest(), ClusterInfoReply)
+        newer, _, _ = _query_bus(self.target, self.identity, ClusterInfoRequest(), ClusterInfoReply)
         before, self.cluster = self.cluster, attrs.evolve(self.cluster, coordinator=newer.coordinator)
         return newer.coordinator != before.coordinator
 
-    def _coordinator(self) -> Invitation:
+    def _coordinator(self) -> JoinTarget:
         """Return where to send the join request: the coordinator if it has an address, otherwise the `--join`
         host.
         """
         record = self.cluster.cluster_map.hosts_by_id.get(self.cluster.coordinator)
         if record is None or not record.bus_port:
-            return self.invitation
-        return attrs.evolve(self.invitation, host=record.bus_host, port=record.bus_port)
+            return self.target
+        return attrs.evolve(self.target, host=record.bus_host, port=record.bus_port)
 
 
-def move_in(
+def write_joined_state(
     directory: ClusterDirectory, config: ClusterConfig, cluster_map: "ClusterMap", host_id: str
 ) -> None:
     """Write the state and config files of a host that has joined. Its bus must not be running.
@@ -258,21 +262,21 @@ def move_in(
     directory.write(config)
 
 
-def ask_secrets(there: Invitation) -> "ClusterSecrets | None":
+def fetch_secrets(peer: JoinTarget) -> "ClusterSecrets | None":
     """Fetch another host's secrets. Return None if it does not respond or does not support rotating them."""
     from pycluster.bus.peers.handshake import PeerIdentity
     from pycluster.cluster.messages.hosts import ClusterInfoReply, ClusterInfoRequest
 
-    me = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
+    identity = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
     try:
-        _answer, told, _local_host = _ask(there, me, ClusterInfoRequest(), ClusterInfoReply)
+        _reply, secrets, _local_host = _query_bus(peer, identity, ClusterInfoRequest(), ClusterInfoReply)
     except InputError:
         return None
-    return told
+    return secrets
 
 
-def _ask(
-    there: Invitation, me: "PeerIdentity", request: object, kind: type[T]
+def _query_bus(
+    peer: JoinTarget, identity: "PeerIdentity", request: object, kind: type[T]
 ) -> tuple[T, "ClusterSecrets | None", str]:
     """Send a request to a bus. Return the reply, the secrets in it, and the connection's local address.
 
@@ -290,38 +294,38 @@ def _ask(
 
     is_connected = False
 
-    async def ask() -> tuple[T, ClusterSecrets | None, str]:
+    async def query() -> tuple[T, ClusterSecrets | None, str]:
         nonlocal is_connected
-        connect = call_as_guest if there.is_guest else call
-        with trio.fail_after(ANSWER_S):
+        connect = call_as_guest if peer.uses_password else call
+        with trio.fail_after(REPLY_TIMEOUT_S):
             tls = HostTls(settings)
-            async with await connect(there.host, there.port, me, there.secret, tls) as stream:
+            async with await connect(peer.host, peer.port, identity, peer.secret, tls) as stream:
                 is_connected = True
                 await stream.send(encode(request))
                 frame = await stream.receive()
-        answer = None if frame is None else decode(frame)
-        if not isinstance(answer, kind):
+        reply = None if frame is None else decode(frame)
+        if not isinstance(reply, kind):
             raise PeerError("the peer closed the connection")
-        hidden = getattr(answer, "hidden", b"")
-        told = ClusterSecrets.from_json(stream.decrypt(hidden)) if hidden else None
-        return answer, told, stream.local_host
+        hidden = getattr(reply, "hidden", b"")
+        secrets = ClusterSecrets.from_json(stream.decrypt(hidden)) if hidden else None
+        return reply, secrets, stream.local_host
 
     try:
-        with _tls_settings(there) as settings:
-            return trio.run(ask)
+        with _tls_settings(peer) as settings:
+            return trio.run(query)
     except (PeerError, FrameError, MessageError, trio.BrokenResourceError) as exc:
-        kind_of_error = TlsNeededError if str(exc) == ONLY_TLS else InputError
-        raise kind_of_error(f"cannot join the cluster at {there}: {exc}") from exc
+        error_type = TlsRequiredError if str(exc) == ONLY_TLS else InputError
+        raise error_type(f"cannot join the cluster at {peer}: {exc}") from exc
     except (OSError, trio.TooSlowError) as exc:
         reason = "timed out" if isinstance(exc, trio.TooSlowError) else reason_of(exc)
-        kind_of_error = InputError if is_connected else UnreachableError
-        raise kind_of_error(f"cannot reach a cluster bus at {there}: {reason}") from exc
+        error_type = InputError if is_connected else UnreachableError
+        raise error_type(f"cannot reach a cluster bus at {peer}: {reason}") from exc
 
 
-def _tls_settings(there: Invitation) -> AbstractContextManager[Mapping[str, str]]:
+def _tls_settings(peer: JoinTarget) -> AbstractContextManager[Mapping[str, str]]:
     """Return a context manager that yields the TLS settings for the outgoing connection."""
-    if not there.makes_certificate:
-        return nullcontext(there.settings)
+    if not peer.makes_certificate:
+        return nullcontext(peer.settings)
     from pycluster.runtime.own_certificate import passing_certificate
 
-    return passing_certificate(there.secret)
+    return passing_certificate(peer.secret)

@@ -11,11 +11,11 @@ from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, each_line, 
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import settings_of
+from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.errors import InputError, file_error
 from pycluster.supervisor.links.probe import Target, execute
-from pycluster.supervisor.settings.user_rules import changed_user
-from pycluster.supervisor.wording import by_reason
+from pycluster.supervisor.settings.user_rules import apply_user_rules
+from pycluster.supervisor.wording import group_by_problem
 
 # The error text for a setting that is only read at startup.
 _IMMUTABLE = "can't set immutable config"
@@ -24,20 +24,20 @@ _BUSY = "BUSY"
 
 
 @attrs.frozen
-class Outcome:
+class ApplyResult:
     """The result of changing the settings of running nodes.
 
     Attributes:
         to_restart: Nodes that need a restart to apply the whole change.
         problems: Messages about nodes that keep their old settings for another reason.
-        missed: By node id, the settings that were not applied because the node did not respond.
-        is_refused: True if a node rejected a setting.
+        unapplied_settings: By node id, the settings that were not applied because the node did not respond.
+        settings_rejected: True if a node rejected a setting.
     """
 
     to_restart: tuple[NodePlan, ...] = ()
     problems: tuple[str, ...] = ()
-    missed: Mapping[str, Collection[str]] = attrs.field(factory=dict)
-    is_refused: bool = False
+    unapplied_settings: Mapping[str, Collection[str]] = attrs.field(factory=dict)
+    settings_rejected: bool = False
 
 
 def ack_replicas_delta(before: ClusterConfig, after: ClusterConfig) -> int:
@@ -52,14 +52,14 @@ def ack_replicas_delta(before: ClusterConfig, after: ClusterConfig) -> int:
     )
 
 
-def change_running(
+def apply_to_running_nodes(
     directory: ClusterDirectory,
     before: ClusterConfig,
     after: ClusterConfig,
     *,
     dropped: Collection[str] = (),
     only: Collection[NodePlan] = (),
-) -> Outcome:
+) -> ApplyResult:
     """Apply the changed settings to all running nodes. Blocks until each has replied or timed out.
 
     `only` restricts the change to these nodes. `dropped` names settings to apply even if unchanged: those
@@ -67,14 +67,14 @@ def change_running(
     individual users (`user NAME`), all other users are left untouched.
     """
     # A node reports its address to the bus only once, when it joins.
-    has_moved = before.public_host != after.public_host
+    address_changed = before.public_host != after.public_host
     to_restart: list[NodePlan] = []
     problems: list[tuple[str, str]] = []
-    missed: dict[str, Collection[str]] = {}
-    is_refused = False
-    single = users_in_setting_names(dropped)
+    unapplied_settings: dict[str, Collection[str]] = {}
+    settings_rejected = False
+    selected_users = users_in_setting_names(dropped)
     # A node receives its listening sockets only at startup.
-    other_ports = {
+    ports_changed = {
         plan
         for plan in before.nodes
         if before.memcached_databases(plan.plain_port) != after.memcached_databases(plan.plain_port)
@@ -82,32 +82,38 @@ def change_running(
     changes_by_node = {
         plan: changes
         for plan in only or before.nodes
-        if (changes := changed_settings(before, after, plan, dropped)) or has_moved or plan in other_ports
+        if (changes := changed_settings(before, after, plan, dropped))
+        or address_changed
+        or plan in ports_changed
     }
-    alive = adoption.living_nodes(directory, before) if changes_by_node else {}
+    alive = adoption.running_nodes(directory, before) if changes_by_node else {}
     for plan, changes in changes_by_node.items():
         if plan.node_id not in alive:
             continue
         lines = changes.pop(USERS, None)
-        changed_users = () if lines is None else [USER_SETTING_PREFIX + name for name in single] or [USERS]
+        changed_users = (
+            () if lines is None else [USER_SETTING_PREFIX + name for name in selected_users] or [USERS]
+        )
         names = (*changes, *changed_users)
-        target = Target.to(before, plan)
+        target = Target.for_local_node(before, plan)
         try:
-            refusals = [
+            errors = [
                 *_config_set(target, changes),
-                *_change_users(target, lines, after.settings, single),
+                *_change_users(target, lines, after.settings, selected_users),
             ]
         except OSError as exc:
-            refusals = [f"{_BUSY} {exc}"]
-        if busy := [text for text in refusals if text.startswith(_BUSY)]:
+            errors = [f"{_BUSY} {exc}"]
+        if busy := [text for text in errors if text.startswith(_BUSY)]:
             reason = busy[0].removeprefix(_BUSY).strip()
-            refusals = [f"not responding ({reason}); the settings will be applied once it responds"]
-            missed[plan.node_id] = names
-        if has_moved or plan in other_ports or any(_IMMUTABLE in text for text in refusals):
+            errors = [f"not responding ({reason}); the settings will be applied once it responds"]
+            unapplied_settings[plan.node_id] = names
+        if address_changed or plan in ports_changed or any(_IMMUTABLE in text for text in errors):
             to_restart.append(plan)
-        is_refused |= not busy and any(_IMMUTABLE not in text for text in refusals)
-        problems += [(plan.name, text) for text in refusals if _IMMUTABLE not in text]
-    return Outcome(tuple(to_restart), tuple(by_reason(problems, ": ")), missed, is_refused)
+        settings_rejected |= not busy and any(_IMMUTABLE not in text for text in errors)
+        problems += [(plan.name, text) for text in errors if _IMMUTABLE not in text]
+    return ApplyResult(
+        tuple(to_restart), tuple(group_by_problem(problems, ": ")), unapplied_settings, settings_rejected
+    )
 
 
 def changed_settings(
@@ -116,15 +122,15 @@ def changed_settings(
     """Return the settings of one node that differ between the two configs or are in `dropped`."""
     from pycluster.node.opening import member_settings
 
-    old, new = (member_settings(settings_of(config, plan)) for config in (before, after))
+    old, new = (member_settings(effective_settings(config, plan)) for config in (before, after))
     if users_in_setting_names(dropped):
         dropped = {USERS, *(name for name in dropped if not name.startswith(USER_SETTING_PREFIX))}
     for name in {*old, *dropped} - new.keys():
-        new[name] = "" if name == USERS else default_of(name)
+        new[name] = "" if name == USERS else setting_default(name)
     return {name: value for name, value in new.items() if old.get(name) != value or name in dropped}
 
 
-def default_of(name: str) -> str:
+def setting_default(name: str) -> str:
     """Return the engine's default value for a setting."""
     from pycluster.node._engine import Engine
 
@@ -135,8 +141,8 @@ def default_of(name: str) -> str:
         engine.close()
 
 
-def drop_kept(
-    directory: ClusterDirectory, config: ClusterConfig, given_to: Callable[[NodePlan], Mapping[str, str]]
+def drop_node_overrides(
+    directory: ClusterDirectory, config: ClusterConfig, settings_for: Callable[[NodePlan], Mapping[str, str]]
 ) -> dict[str, str]:
     """Remove the per-node overrides, saved by CONFIG REWRITE, of settings that are now set for the cluster.
 
@@ -148,7 +154,7 @@ def drop_kept(
 
     dropped: dict[str, str] = {}
     for plan in config.nodes:
-        given = given_to(plan)
+        given = settings_for(plan)
         # An ACL file replaces all users saved by CONFIG REWRITE.
         for name in [*given, *([USERS] if given.get("aclfile") else [])]:
             folder = directory.node_directory(plan)
@@ -176,11 +182,11 @@ def user_commands(lines: str, password: str) -> list[tuple[str, ...]]:
 
 
 def _change_users(
-    target: Target, lines: str | None, settings: Mapping[str, str], single: Collection[str]
+    target: Target, lines: str | None, settings: Mapping[str, str], selected_users: Collection[str]
 ) -> list[str]:
     """Replace a node's users with those in `lines`, and return the errors. Raises `OSError`.
 
-    If `single` is not empty, only the users in it are changed.
+    If `selected_users` is not empty, only the users in it are changed.
     """
     if lines is None or settings.get("aclfile"):
         # Users from an ACL file are loaded by the restart that `aclfile` requires.
@@ -189,15 +195,17 @@ def _change_users(
         commands = [
             _with_stored_rules(command, settings)
             for command in user_commands(lines, settings.get("requirepass", ""))
-            if not single or command[2] in single
+            if not selected_users or command[2] in selected_users
         ]
     except InputError as exc:
         return [str(exc)]
-    [present] = execute(target, [("ACL", "USERS")])
-    if not isinstance(present, list):
-        return [str(present)]
+    [existing] = execute(target, [("ACL", "USERS")])
+    if not isinstance(existing, list):
+        return [str(existing)]
     wanted = {command[2] for command in commands}
-    others = [name for name in present if name not in wanted and (not single or name in single)]
+    others = [
+        name for name in existing if name not in wanted and (not selected_users or name in selected_users)
+    ]
     replies = execute(target, [*commands, *([("ACL", "DELUSER", *others)] if others else [])])
     return [str(reply) for reply in replies if isinstance(reply, hiredis.ReplyError)]
 
@@ -210,7 +218,7 @@ def _with_stored_rules(command: tuple[str, ...], settings: Mapping[str, str]) ->
     name, *rules = command[2:]
     if settings.get("acl-pubsub-default", "").lower() == "allchannels":
         rules.insert(1, "allchannels")
-    return (*command[:4], *split_args(changed_user({}, name, rules))[1:])
+    return (*command[:4], *split_args(apply_user_rules({}, name, rules))[1:])
 
 
 def _config_set(target: Target, changes: Mapping[str, str]) -> list[str]:

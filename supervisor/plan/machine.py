@@ -8,14 +8,14 @@ from pathlib import Path
 
 from pycluster.runtime.client_sockets import check_group
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.node_settings import settings_of
+from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memory import (
     BACKLOG_DEFAULT,
     DATA_BYTES_MIN,
     backlog_bytes,
     memory_bytes,
-    size_of,
+    parse_size,
 )
 
 OPEN_FILES_MIN = 256
@@ -51,7 +51,7 @@ def owner_of(path: Path) -> str:
         return f"user {owner}"
 
 
-def notes_on_owner(path: Path) -> list[str]:
+def ownership_warnings(path: Path) -> list[str]:
     """Warn if root runs in another user's directory, because that user could not access the new files."""
     if os.geteuid() or not path.exists() or not path.stat().st_uid:
         return []
@@ -62,17 +62,17 @@ def notes_on_owner(path: Path) -> list[str]:
     ]
 
 
-def notes_on_memory(config: ClusterConfig) -> list[str]:
+def memory_warnings(config: ClusterConfig) -> list[str]:
     """Warn if the nodes' memory limits exceed the available memory, or leave too little for data."""
-    settings = [settings_of(config, plan) for plan in config.staying_nodes]
+    settings = [effective_settings(config, plan) for plan in config.active_nodes]
     limits = [each.get("maxmemory", "") for each in settings]
     return [
-        *_notes_on_all(limits, config.supervisor_pid),
-        *(_notes_on_backlog(settings) if config.replicas else []),
+        *_overcommit_warnings(limits, config.supervisor_pid),
+        *(_backlog_warnings(settings) if config.replicas else []),
     ]
 
 
-def _notes_on_backlog(settings: Sequence[Mapping[str, str]]) -> list[str]:
+def _backlog_warnings(settings: Sequence[Mapping[str, str]]) -> list[str]:
     """Warn about limits that leave too little for data after the replication backlog is subtracted."""
     pairs = {
         (limit, each.get("repl-backlog-size", BACKLOG_DEFAULT))
@@ -83,17 +83,19 @@ def _notes_on_backlog(settings: Sequence[Mapping[str, str]]) -> list[str]:
         f"maxmemory {limit} includes the replication backlog, which leaves almost no memory for "
         "data; raise the limit"
         for limit, backlog in sorted(pairs)
-        if 0 < size_of(limit) < backlog_bytes(size_of(backlog), size_of(limit)) + DATA_BYTES_MIN
+        if 0 < parse_size(limit) < backlog_bytes(parse_size(backlog), parse_size(limit)) + DATA_BYTES_MIN
     ]
 
 
-def _notes_on_all(limits: Sequence[str], supervisor_pid: int | None) -> list[str]:
-    wanted = sum(size * limits.count(limit) for limit in set(limits) if limit and (size := size_of(limit)))
-    if wanted <= (present := memory_bytes(supervisor_pid)):
+def _overcommit_warnings(limits: Sequence[str], supervisor_pid: int | None) -> list[str]:
+    total_limit = sum(
+        size * limits.count(limit) for limit in set(limits) if limit and (size := parse_size(limit))
+    )
+    if total_limit <= (available := memory_bytes(supervisor_pid)):
         return []
     each = f" with maxmemory {limits[0]}" if len(set(limits)) == 1 else ""
     return [
-        f"{len(limits)} nodes{each} may use {_gib(wanted)}, but only {_gib(present)} is available, "
+        f"{len(limits)} nodes{each} may use {_gib(total_limit)}, but only {_gib(available)} is available, "
         "so the OOM killer may terminate some of them"
     ]
 

@@ -10,11 +10,11 @@ from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime import clock
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.directory.member_names import member_named
+from pycluster.supervisor.directory.member_names import find_member
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.plan.ports import bind_problem, free_ports
+from pycluster.supervisor.plan.ports import bind_errno, free_ports
 from pycluster.supervisor.plan.up_options import PORT_DEFAULT
-from pycluster.supervisor.wording import few
+from pycluster.supervisor.wording import join_truncated
 
 
 @attrs.frozen(kw_only=True)
@@ -58,7 +58,7 @@ class NewNodes:
                 raise InputError(
                     "--replicas cannot be combined with --replica-of; it only applies to new primaries"
                 )
-            shard = cluster_map.shards_by_id[member_named(self.replica_of, config, cluster_map).shard_id]
+            shard = cluster_map.shards_by_id[find_member(self.replica_of, config, cluster_map).shard_id]
             return tuple(
                 NodePlan(
                     node_id=clock.new_node_id(),
@@ -68,12 +68,12 @@ class NewNodes:
                 )
                 for port in self._ports(config, self.count)
             )
-        wanted = spec_fields_from_settings(config.settings)["ack_replicas"]
-        replicas = max(config.replicas, wanted) if self.replicas is None else self.replicas
+        required = spec_fields_from_settings(config.settings)["ack_replicas"]
+        replicas = max(config.replicas, required) if self.replicas is None else self.replicas
         # Other hosts can add the replicas later; slots do not move to the new shard before that.
-        if replicas < wanted and len(cluster_map.hosts) == 1:
+        if replicas < required and len(cluster_map.hosts) == 1:
             raise InputError(
-                f"writes must be acknowledged by {wanted} of the replicas, but each new primary would "
+                f"writes must be acknowledged by {required} of the replicas, but each new primary would "
                 f"have {replicas}; increase --replicas"
             )
         ports = self._ports(config, self.count * (1 + replicas))
@@ -95,8 +95,8 @@ class NewNodes:
         ports = list(range(self.port, self.port + count))
         if ports[-1] > PORT_MAX:
             raise InputError(f"{count} nodes starting at port {self.port} would need ports above {PORT_MAX}")
-        in_use = [str(port) for port in ports if port in taken or bind_problem(config.bind, port)]
+        in_use = [str(port) for port in ports if port in taken or bind_errno(config.bind, port)]
         if in_use:
-            what = f"port {in_use[0]} is" if len(in_use) == 1 else f"ports {few(in_use)} are"
-            raise InputError(f"{what} in use; choose other ports with --port")
+            subject = f"port {in_use[0]} is" if len(in_use) == 1 else f"ports {join_truncated(in_use)} are"
+            raise InputError(f"{subject} in use; choose other ports with --port")
         return ports

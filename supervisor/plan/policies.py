@@ -9,18 +9,18 @@ from collections.abc import Collection, Iterable, Mapping
 
 from pycluster.cluster.charter.charter import MemberRecord
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.node_settings import NOEVICTION, POLICY, policy_of
+from pycluster.supervisor.directory.node_settings import NOEVICTION, POLICY, eviction_policy
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.links.probe import Target, execute, fields_of
+from pycluster.supervisor.links.probe import Target, execute, reply_to_dict
 
 
-def ports_to_keep(before: ClusterConfig, after: ClusterConfig) -> list[int]:
+def ports_needing_noeviction(before: ClusterConfig, after: ClusterConfig) -> list[int]:
     """Return the plain ports that need a `noeviction` override because `--cache` is being removed."""
     if after.cache or not before.cache:
         return []
     # Another host may still use `--cache`, and later set a cluster-wide policy that is meant for its cache.
-    ports = _following_all(before, after)
-    return [port for port in ports if after.bus_port or policy_of(after, port) != NOEVICTION]
+    ports = _ports_inheriting_policy(before, after)
+    return [port for port in ports if after.bus_port or eviction_policy(after, port) != NOEVICTION]
 
 
 def replica_ports_needing_noeviction(
@@ -32,27 +32,30 @@ def replica_ports_needing_noeviction(
     Raises:
         InputError: a primary does not report its policy.
     """
-    ports = (port for port in _following_all(after, after) if port in primaries)
+    ports = (port for port in _ports_inheriting_policy(after, after) if port in primaries)
     return [
         port
         for port in ports
-        if policy_of(after, port) != NOEVICTION and _ask_policy(after, port, primaries[port]) == NOEVICTION
+        if eviction_policy(after, port) != NOEVICTION
+        and _query_policy(after, port, primaries[port]) == NOEVICTION
     ]
 
 
-def with_kept(own: Mapping[int, Mapping[str, str]], ports: Iterable[int]) -> dict[int, Mapping[str, str]]:
+def with_noeviction(
+    overrides: Mapping[int, Mapping[str, str]], ports: Iterable[int]
+) -> dict[int, Mapping[str, str]]:
     """Return the per-port settings with a `noeviction` override added for `ports`."""
-    return {**own, **{port: {**own.get(port, {}), POLICY: NOEVICTION} for port in ports}}
+    return {**overrides, **{port: {**overrides.get(port, {}), POLICY: NOEVICTION} for port in ports}}
 
 
-def check_none_begins_to_evict(
-    before: ClusterConfig, after: ClusterConfig, *, but: Collection[int] = ()
+def check_no_new_eviction(
+    before: ClusterConfig, after: ClusterConfig, *, exempt: Collection[int] = ()
 ) -> None:
-    """Raise `InputError` if a `noeviction` plain port that is not in `but` would start to evict."""
-    for port in _following_all(before, after):
-        if port not in but and policy_of(before, port) == NOEVICTION != policy_of(after, port):
+    """Raise `InputError` if a `noeviction` plain port that is not in `exempt` would start to evict."""
+    for port in _ports_inheriting_policy(before, after):
+        if port not in exempt and eviction_policy(before, port) == NOEVICTION != eviction_policy(after, port):
             raise InputError(
-                f"port {port} would start evicting keys under {policy_of(after, port)}; set its "
+                f"port {port} would start evicting keys under {eviction_policy(after, port)}; set its "
                 f"policy explicitly first with `up --plain-port {port},{POLICY}=POLICY`"
             )
 
@@ -60,18 +63,18 @@ def check_none_begins_to_evict(
 def describe_policies(before: ClusterConfig, after: ClusterConfig) -> list[str]:
     """Return a message for each eviction policy that changes as a side effect of other settings."""
     named = after.settings.get(POLICY)
-    is_told = named is not None and named != before.settings.get(POLICY)
-    places = {port: f"port {port}" for port in _following_all(before, after)}
-    if not is_told and after.sharded_nodes:
-        places = {0: "sharded nodes", **places}
+    is_explicit = named is not None and named != before.settings.get(POLICY)
+    labels = {port: f"port {port}" for port in _ports_inheriting_policy(before, after)}
+    if not is_explicit and after.sharded_nodes:
+        labels = {0: "sharded nodes", **labels}
     return [
-        f"{place}: {POLICY} is now {new} (was {old})"
-        for port, place in places.items()
-        if (new := policy_of(after, port)) != (old := policy_of(before, port))
+        f"{label}: {POLICY} is now {new} (was {old})"
+        for port, label in labels.items()
+        if (new := eviction_policy(after, port)) != (old := eviction_policy(before, port))
     ]
 
 
-def describe_kept(ports: Iterable[int]) -> list[str]:
+def describe_noeviction_overrides(ports: Iterable[int]) -> list[str]:
     """Return a message for each port that was given a `noeviction` override."""
     return [
         f"port {port} keeps {NOEVICTION} as a per-port override; remove it with `--plain-port "
@@ -80,7 +83,7 @@ def describe_kept(ports: Iterable[int]) -> list[str]:
     ]
 
 
-def _following_all(before: ClusterConfig, after: ClusterConfig) -> list[int]:
+def _ports_inheriting_policy(before: ClusterConfig, after: ClusterConfig) -> list[int]:
     """Return the plain ports that are open in both configs and have a policy override in neither."""
     return [
         port
@@ -90,13 +93,13 @@ def _following_all(before: ClusterConfig, after: ClusterConfig) -> list[int]:
     ]
 
 
-def _ask_policy(config: ClusterConfig, port: int, primary: MemberRecord) -> str:
-    target = Target.anywhere(config, primary.host, primary.port, is_plain=True)
+def _query_policy(config: ClusterConfig, port: int, primary: MemberRecord) -> str:
+    target = Target.for_node(config, primary.host, primary.port, is_plain=True)
     try:
         [reply] = execute(target, [("CONFIG", "GET", POLICY)])
     except OSError:
         reply = None
-    if (policy := fields_of(reply).get(POLICY)) is None:
+    if (policy := reply_to_dict(reply).get(POLICY)) is None:
         raise InputError(
             f"cannot get the eviction policy from the primary of port {port}; set it for this host "
             f"with `--plain-port {port},{POLICY}=POLICY`"

@@ -14,16 +14,16 @@ from pycluster.supervisor.advice import BIND_DEFAULT
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.port_user import used_by
+from pycluster.supervisor.directory.port_user import port_owner_suffix
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError, port_error
 from pycluster.supervisor.links.probe import Target
-from pycluster.supervisor.wording import few
+from pycluster.supervisor.wording import join_truncated
 
 # Above the common service ports and below Linux's ephemeral range, which starts at 32768.
 FREE_PORTS = range(20_000, 32_000)
 
 
-class _Turn:
+class _PortCursor:
     """A cursor that cycles through `FREE_PORTS`, one range at a time."""
 
     def __init__(self) -> None:
@@ -34,14 +34,14 @@ class _Turn:
         """Return the start of the next range of `count` ports. The first range is chosen at random."""
         with self._lock:
             # A random start makes concurrent processes try different ports.
-            row = clock.new_rng().randrange(len(FREE_PORTS)) if self._next is None else self._next
-            if row + count > len(FREE_PORTS):
-                row = 0
-            self._next = row + count
-            return FREE_PORTS[row]
+            index = clock.new_rng().randrange(len(FREE_PORTS)) if self._next is None else self._next
+            if index + count > len(FREE_PORTS):
+                index = 0
+            self._next = index + count
+            return FREE_PORTS[index]
 
 
-_turn = _Turn()
+_port_cursor = _PortCursor()
 
 
 def check_ports(
@@ -58,40 +58,40 @@ def check_ports(
     plain or memcached port, with `{option}` replaced by the option's name. `holder` names the process that
     holds the ports, as ` by PROCESS`, if the caller knows it.
     """
-    alive = adoption.living_nodes(directory, config)
+    alive = adoption.running_nodes(directory, config)
     taken = []
     for plan in config.nodes:
         if plan.node_id not in alive:
-            problem = bind_problem(config.bind, plan.port)
+            problem = bind_errno(config.bind, plan.port)
             if problem == errno.EADDRINUSE:
                 taken.append(plan.name)
             elif problem is not None:
-                raise _no_listening(config, plan.port, problem)
+                raise _listen_error(config, plan.port, problem)
     if taken:
-        what = f"port {taken[0]} is" if len(taken) == 1 else f"ports {few(taken)} are"
-        raise InputError(f"{what} in use{holder or used_by(int(taken[0]))}{advice}")
-    if not alive and adoption.living_bus(directory) is None:
+        subject = f"port {taken[0]} is" if len(taken) == 1 else f"ports {join_truncated(taken)} are"
+        raise InputError(f"{subject} in use{holder or port_owner_suffix(int(taken[0]))}{advice}")
+    if not alive and adoption.running_bus(directory) is None:
         check_bus_port(config)
         # Only checked if nothing is running: the cluster's own processes would pass these sockets on.
         for plain_port in config.shared_ports:
-            if bind_problem(config.bind, plain_port) == errno.EADDRINUSE:
+            if bind_errno(config.bind, plain_port) == errno.EADDRINUSE:
                 is_plain = all(plain_port != each.port for each in config.memcached_ports)
                 advice = plain_advice.format(option="--plain-port" if is_plain else "--memcached-port")
-                raise InputError(f"port {plain_port} is in use{used_by(plain_port)}{advice}")
+                raise InputError(f"port {plain_port} is in use{port_owner_suffix(plain_port)}{advice}")
 
 
 def check_bus_port(config: ClusterConfig) -> None:
     """Raise `InputError` if a new bus cannot listen on its port for other hosts."""
-    problem = bind_problem(config.bind, config.bus_port) if config.bus_port else None
+    problem = bind_errno(config.bind, config.bus_port) if config.bus_port else None
     if problem == errno.EADDRINUSE:
         raise InputError(
-            f"port {config.bus_port} is in use{used_by(config.bus_port)}; choose another port with --bus-port"
+            f"port {config.bus_port} is in use{port_owner_suffix(config.bus_port)}; choose another port with --bus-port"
         )
     if problem is not None:
-        raise _no_listening(config, config.bus_port, problem)
+        raise _listen_error(config, config.bus_port, problem)
 
 
-def with_pages(
+def with_http_ports(
     config: ClusterConfig, metrics_port: int | None, console: tuple[str, int] | None
 ) -> ClusterConfig:
     """Return `config` with the metrics and console ports set. 0 disables one, and None leaves it unchanged.
@@ -111,7 +111,7 @@ def with_pages(
     return config
 
 
-def read_console_port(text: str) -> tuple[str, int]:
+def parse_console_port(text: str) -> tuple[str, int]:
     """Parse the value of `--console-port`, `[ADDRESS:]PORT`. Raises `InputError`."""
     address, _, port = text.rpartition(":")
     if not port.isdecimal() or int(port) > PORT_MAX:
@@ -121,14 +121,14 @@ def read_console_port(text: str) -> tuple[str, int]:
 
 def console_url(config: ClusterConfig) -> str:
     """Return the console's URL for a browser on this host, or an empty string if the console is disabled."""
-    host = Target.of(config.console_bind or BIND_DEFAULT, 0).host
+    host = Target.from_bind(config.console_bind or BIND_DEFAULT, 0).host
     shown = f"[{host}]" if ":" in host else host
     return f"http://{shown}:{config.console_port}/" if config.console_port else ""
 
 
-def check_page_ports(before: ClusterConfig | None, config: ClusterConfig) -> None:
+def check_http_ports(before: ClusterConfig | None, config: ClusterConfig) -> None:
     """Raise `InputError` if a newly configured metrics or console port cannot be bound."""
-    places = [
+    endpoints = [
         ("--metrics-port", config.bind, config.metrics_port, before and before.metrics_port),
         (
             "--console-port",
@@ -137,17 +137,19 @@ def check_page_ports(before: ClusterConfig | None, config: ClusterConfig) -> Non
             before and before.console_port,
         ),
     ]
-    for option, bind, port, port_before in places:
+    for option, bind, port, port_before in endpoints:
         if not port or port == port_before:
             continue
-        problem = bind_problem(bind, port)
+        problem = bind_errno(bind, port)
         if problem == errno.EADDRINUSE:
-            raise InputError(f"port {port} is in use{used_by(port)}; choose another port with {option}")
+            raise InputError(
+                f"port {port} is in use{port_owner_suffix(port)}; choose another port with {option}"
+            )
         if problem is not None:
-            raise _no_listening(attrs.evolve(config, bind=bind), port, problem)
+            raise _listen_error(attrs.evolve(config, bind=bind), port, problem)
 
 
-def _no_listening(config: ClusterConfig, port: int, problem: int) -> SupervisorError:
+def _listen_error(config: ClusterConfig, port: int, problem: int) -> SupervisorError:
     advice = ""
     if problem == errno.EADDRNOTAVAIL:
         advice = "; --bind must be an address of this machine, or * for all addresses"
@@ -160,7 +162,7 @@ def free_ports(count: int, bind: str, *, after: int, taken: Collection[int]) -> 
     """Return the next `count` free ports above `after`, skipping `taken`. Raises `InputError`."""
     free: list[int] = []
     for port in range(after + 1, PORT_MAX + 1):
-        if port not in taken and bind_problem(bind, port) is None:
+        if port not in taken and bind_errno(bind, port) is None:
             free.append(port)
             if len(free) == count:
                 return free
@@ -177,21 +179,21 @@ def free_port_range(count: int, host: str = "127.0.0.1") -> int:
         StartError: there is no such range.
     """
     for _ in range(len(FREE_PORTS) if count <= len(FREE_PORTS) else 0):
-        start = _turn.next_start(count)
-        if all(bind_problem(host, port) is None for port in range(start, start + count)):
+        start = _port_cursor.next_start(count)
+        if all(bind_errno(host, port) is None for port in range(start, start + count)):
             return start
     raise StartError(
         f"cannot find {count} consecutive free ports between {FREE_PORTS[0]} and {FREE_PORTS[-1]}"
     )
 
 
-def bind_problem(bind: str, port: int) -> int | None:
+def bind_errno(bind: str, port: int) -> int | None:
     """Try to listen on the `--bind` addresses. Return the errno on failure, or None."""
     try:
         addresses = resolve_bind(bind)
     except OSError:
         return errno.EADDRNOTAVAIL
-    problems = [_problem_at(host, port) for host in addresses]
+    problems = [_try_listen(host, port) for host in addresses]
     missing = [problem for problem in problems if problem in ADDRESS_UNAVAILABLE_ERRNOS]
     for problem, may_be_missing in zip(problems, addresses.values(), strict=True):
         if problem is not None and not (may_be_missing and problem in ADDRESS_UNAVAILABLE_ERRNOS):
@@ -199,7 +201,7 @@ def bind_problem(bind: str, port: int) -> int | None:
     return missing[0] if len(missing) == len(addresses) else None
 
 
-def _problem_at(host: str, port: int) -> int | None:
+def _try_listen(host: str, port: int) -> int | None:
     family, kind, protocol, _name, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
     try:
         with socket.socket(family, kind, protocol) as attempt:

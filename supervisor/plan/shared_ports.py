@@ -11,7 +11,7 @@ from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.plan.databases import databases_count
 from pycluster.supervisor.plan.ports import free_ports
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
-from pycluster.supervisor.wording import listed
+from pycluster.supervisor.wording import join_with_and
 
 PORTS_MAX = 15
 """Each port listens on up to 16 addresses, and all sockets are passed to a process in one message."""
@@ -31,7 +31,7 @@ def with_plain_ports(
         InputError: a port is already assigned, or the node limit is reached.
     """
     for plain_port in plain_ports:
-        if plain_port in config.plain_ports and plain_port not in config.caches_of_memcached:
+        if plain_port in config.plain_ports and plain_port not in config.memcached_only_ports:
             continue
         _check_free(config, plain_port, "--plain-port")
         config = _with_shard(config, plain_port, remote_primaries.get(plain_port))
@@ -45,11 +45,11 @@ def without_plain_ports(config: ClusterConfig, ports: Collection[int]) -> Cluste
         InputError: a port is a memcached port, or a memcached port serves its data.
     """
     for port in ports:
-        if doors := [str(door) for door in config.memcached_databases(port)]:
-            closes = " ".join(f"{OPTION} {door}=0" for door in doors)
+        if memcached := [str(memcached_port) for memcached_port in config.memcached_databases(port)]:
+            close_hint = " ".join(f"{OPTION} {memcached_port}=0" for memcached_port in memcached)
             raise InputError(
                 f"--plain-port {port}=0: memcached clients still use this data; close their ports with "
-                f"`{closes}`"
+                f"`{close_hint}`"
             )
     return _without_shards(config, ports) if ports else config
 
@@ -79,25 +79,25 @@ def with_memcached_ports(
                 raise InputError(f"{OPTION} {given}: that is a plain port, not a memcached port")
             config = _without_memcached(config, [given.port])
             continue
-        if before is not None and (given.is_own or before.is_own):
-            loss = ", which deletes its data" if before.is_own else ""
-            closes = f"close it first with `{OPTION} {given.port}=0`{loss}"
-            raise InputError(f"{OPTION} {given}: the port is already configured as {before}; {closes}")
+        if before is not None and (given.has_own_shard or before.has_own_shard):
+            loss = ", which deletes its data" if before.has_own_shard else ""
+            close_hint = f"close it first with `{OPTION} {given.port}=0`{loss}"
+            raise InputError(f"{OPTION} {given}: the port is already configured as {before}; {close_hint}")
         if before is None:
             _check_free(config, given.port, OPTION)
-        if given.is_own:
+        if given.has_own_shard:
             config = _with_shard(config, given.port, remote_primaries.get(given.port))
         others = (each for each in config.memcached_ports if each != before)
         config = attrs.evolve(config, memcached_ports=(*others, given))
-    _check_doors(config)
+    _check_memcached_targets(config)
     return config
 
 
 def _without_memcached(config: ClusterConfig, ports: Collection[int]) -> ClusterConfig:
     """Return `config` with these memcached ports closed and their dedicated nodes marked for removal."""
-    doors = [each for each in config.memcached_ports if each.is_own or each.port not in ports]
-    config = attrs.evolve(config, memcached_ports=tuple(doors))
-    return _without_shards(config, [port for port in config.caches_of_memcached if port in ports])
+    memcached = [each for each in config.memcached_ports if each.has_own_shard or each.port not in ports]
+    config = attrs.evolve(config, memcached_ports=tuple(memcached))
+    return _without_shards(config, [port for port in config.memcached_only_ports if port in ports])
 
 
 def _without_shards(config: ClusterConfig, plain_ports: Collection[int]) -> ClusterConfig:
@@ -105,26 +105,30 @@ def _without_shards(config: ClusterConfig, plain_ports: Collection[int]) -> Clus
     leaving = [attrs.evolve(plan, is_leaving=True) for plan in config.nodes if plan.plain_port in plain_ports]
     return attrs.evolve(
         config.with_nodes(leaving),
-        port_settings={port: own for port, own in config.port_settings.items() if port not in plain_ports},
+        port_settings={
+            port: overrides for port, overrides in config.port_settings.items() if port not in plain_ports
+        },
     )
 
 
-def ports_of_shards(ports: Iterable[MemcachedPort], config: ClusterConfig) -> tuple[MemcachedPort, ...]:
+def ports_with_existing_shards(
+    ports: Iterable[MemcachedPort], config: ClusterConfig
+) -> tuple[MemcachedPort, ...]:
     """Return the memcached ports whose shard already exists."""
     return tuple(each for each in ports if each.plain_port in config.plain_ports)
 
 
-def _check_doors(config: ClusterConfig) -> None:
+def _check_memcached_targets(config: ClusterConfig) -> None:
     """Raise `InputError` if a memcached port targets a missing port or database, or another memcached-only
     port.
     """
     count = databases_count(config.settings)
-    plain_ports = [port for port in config.plain_ports if port not in config.caches_of_memcached]
+    plain_ports = [port for port in config.plain_ports if port not in config.memcached_only_ports]
     for each in config.memcached_ports:
-        if not each.is_own and each.plain_port not in plain_ports:
-            there = listed(list(map(str, plain_ports))) or "none"
+        if not each.has_own_shard and each.plain_port not in plain_ports:
+            available = join_with_and(list(map(str, plain_ports))) or "none"
             raise InputError(
-                f"{OPTION} {each}: the cluster has no plain port {each.plain_port} (plain ports: {there})"
+                f"{OPTION} {each}: the cluster has no plain port {each.plain_port} (plain ports: {available})"
             )
         if each.database >= count:
             raise InputError(f"{OPTION} {each}: the database must be between 0 and {count - 1}")

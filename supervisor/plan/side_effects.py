@@ -1,4 +1,4 @@
-"""The overrides that `up` adds to its options so that no plain port starts evicting. See `ports_to_keep`."""
+"""The overrides that `up` adds to its options so that no plain port starts evicting. See `ports_needing_noeviction`."""
 
 from typing import TYPE_CHECKING
 
@@ -10,11 +10,11 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import POLICY
 from pycluster.supervisor.directory.state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.plan.policies import (
-    describe_kept,
+    describe_noeviction_overrides,
     describe_policies,
-    ports_to_keep,
+    ports_needing_noeviction,
     replica_ports_needing_noeviction,
-    with_kept,
+    with_noeviction,
 )
 from pycluster.supervisor.plan.up_options import UpOptions
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from pycluster.cluster.messages.hosts import ClusterInfoReply
 
 
-def primaries_elsewhere(
+def remote_primaries(
     directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
 ) -> dict[int, MemberRecord]:
     """Return the remote primaries of the ports that the options add to this host."""
@@ -38,7 +38,7 @@ def primaries_elsewhere(
     }
 
 
-def keeping_jobs(
+def preserve_noeviction(
     directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig, up_options: UpOptions
 ) -> tuple[UpOptions, list[int]]:
     """Return the options with `noeviction` overrides added where `after` needs them, and the affected ports.
@@ -46,22 +46,29 @@ def keeping_jobs(
     Raises `InputError` if the policy of a port on another host cannot be determined.
     """
     needing = [
-        *ports_to_keep(before, after),
-        *replica_ports_needing_noeviction(after, primaries_elsewhere(directory, before, up_options)),
+        *ports_needing_noeviction(before, after),
+        *replica_ports_needing_noeviction(after, remote_primaries(directory, before, up_options)),
     ]
-    kept = [port for port in needing if POLICY not in up_options.port_settings.get(port, {})]
-    return attrs.evolve(up_options, port_settings=with_kept(up_options.port_settings, kept)), kept
+    protected_ports = [port for port in needing if POLICY not in up_options.port_settings.get(port, {})]
+    return attrs.evolve(
+        up_options, port_settings=with_noeviction(up_options.port_settings, protected_ports)
+    ), protected_ports
 
 
-def keeping_jobs_of_hosts(
+def preserve_noeviction_on_join(
     config: ClusterConfig, cluster: "ClusterInfoReply"
 ) -> tuple[ClusterConfig, list[str]]:
     """Add `noeviction` overrides to a joining host where the cluster's `--cache` implies them. Return the
     config and messages.
     """
     common = cluster.cluster_map.settings
-    there = attrs.evolve(config, settings=cluster.settings, cache=cluster.cache).with_cluster_wide(common)
-    kept = ports_to_keep(there, config.with_cluster_wide(common))
-    config = config.with_port_settings(with_kept({}, kept))
-    differing = describe_policies(there, config.with_cluster_wide(common))
-    return config, [*describe_kept(kept), *(f"on this host, {line}" for line in differing)]
+    remote_config = attrs.evolve(config, settings=cluster.settings, cache=cluster.cache).with_cluster_wide(
+        common
+    )
+    protected_ports = ports_needing_noeviction(remote_config, config.with_cluster_wide(common))
+    config = config.with_port_settings(with_noeviction({}, protected_ports))
+    differing = describe_policies(remote_config, config.with_cluster_wide(common))
+    return config, [
+        *describe_noeviction_overrides(protected_ports),
+        *(f"on this host, {line}" for line in differing),
+    ]

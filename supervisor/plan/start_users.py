@@ -12,13 +12,13 @@ from pycluster.runtime.user_lines import (
     user_name,
     users_in_setting_names,
 )
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.settings.settings import hash_passwords
-from pycluster.supervisor.wording import listed
+from pycluster.supervisor.wording import join_with_and
 
 
-def without_changes_of_users(
+def without_user_changes(
     path: Path, before: ClusterConfig, given: Mapping[str, str]
 ) -> tuple[dict[str, str], list[str]]:
     """Return the settings for starting one host of a multi-host cluster, and messages for the user.
@@ -28,58 +28,58 @@ def without_changes_of_users(
     """
     if USERS not in given or before.settings.get("aclfile"):
         return dict(given), []
-    present, named = _lines_by_name(before.settings), _lines_by_name(hash_passwords(given))
+    existing, named = _lines_by_name(before.settings), _lines_by_name(hash_passwords(given))
     common = users_in_setting_names(before.common)
-    own = {name: line for name, line in named.items() if name not in common}
-    new = [name for name in own if name not in {*present, DEFAULT_USER}]
+    local_users = {name: line for name, line in named.items() if name not in common}
+    new = [name for name in local_users if name not in {*existing, DEFAULT_USER}]
     notes = [
         f"user {name} is unchanged, because the cluster has other hosts; change it with "
-        f"`{_acl(path, 'set', [name])}`"
-        for name, line in own.items()
-        if name not in new and line != present.get(name)
+        f"`{_acl_command(path, 'set', [name])}`"
+        for name, line in local_users.items()
+        if name not in new and line != existing.get(name)
     ]
-    if left_out := [name for name in _named_before(before) if name not in named]:
+    if omitted := [name for name in _previously_defined_users(before) if name not in named]:
         notes.append(
-            f"starting one host of a multi-host cluster does not delete users: {_staying(path, left_out)}"
+            f"starting one host of a multi-host cluster does not delete users: {_describe_remaining(path, omitted)}"
         )
     settings = {name: value for name, value in given.items() if name != USERS}
     if new:
         notes.append(
-            f"added {listed(new)} on this host only; to add a user on all hosts, run "
-            f"`{_acl(path, 'set', new[:1])}`"
+            f"added {join_with_and(new)} on this host only; to add a user on all hosts, run "
+            f"`{_acl_command(path, 'set', new[:1])}`"
         )
         # The default user's line is always preserved, with the password from these options if there is one.
-        kept = [line for name, line in _lines_by_name(before.given).items() if name != DEFAULT_USER]
-        settings[USERS] = "\n".join([*kept, *(own[name] for name in new)])
+        existing_lines = [line for name, line in _lines_by_name(before.given).items() if name != DEFAULT_USER]
+        settings[USERS] = "\n".join([*existing_lines, *(local_users[name] for name in new)])
     return settings, notes
 
 
-def notes_on_file(path: Path, config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
+def config_file_user_notes(path: Path, config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
     """Return a note if a config file defines no users although an earlier `up` defined some."""
-    names = [] if USERS in given else _named_before(config)
+    names = [] if USERS in given else _previously_defined_users(config)
     return (
-        [f"a config file without `user` lines does not delete users: {_staying(path, names)}"]
+        [f"a config file without `user` lines does not delete users: {_describe_remaining(path, names)}"]
         if names
         else []
     )
 
 
-def _named_before(config: ClusterConfig) -> list[str]:
+def _previously_defined_users(config: ClusterConfig) -> list[str]:
     """Return the users, other than the default user, that an earlier `up` defined and that still exist."""
-    present = _lines_by_name(config.settings)
-    return [name for name in _lines_by_name(config.given) if name in present and name != DEFAULT_USER]
+    existing = _lines_by_name(config.settings)
+    return [name for name in _lines_by_name(config.given) if name in existing and name != DEFAULT_USER]
 
 
 def _lines_by_name(settings: Mapping[str, str]) -> dict[str, str]:
     return {unquote_name(user_name(line)): line for line in each_line(settings.get(USERS, ""))}
 
 
-def _staying(path: Path, names: Sequence[str]) -> str:
+def _describe_remaining(path: Path, names: Sequence[str]) -> str:
     return (
-        f"{listed(names)} {'stays' if len(names) == 1 else 'stay'} until you run "
-        f"`{_acl(path, 'delete', names)}`"
+        f"{join_with_and(names)} {'stays' if len(names) == 1 else 'stay'} until you run "
+        f"`{_acl_command(path, 'delete', names)}`"
     )
 
 
-def _acl(path: Path, action: str, names: Sequence[str]) -> str:
-    return command_words(f"acl {action} {shlex.join(names)}", path)
+def _acl_command(path: Path, action: str, names: Sequence[str]) -> str:
+    return format_command(f"acl {action} {shlex.join(names)}", path)

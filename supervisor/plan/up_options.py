@@ -9,22 +9,22 @@ from pycluster.cluster.plan import PlanError
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime import logs
 from pycluster.runtime.bind import PORT_MAX, main_host
-from pycluster.supervisor.advice import BIND_DEFAULT, command_words
+from pycluster.supervisor.advice import BIND_DEFAULT, format_command
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, settings_by_port
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_share
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.plan.host_options import HostOptions, check_port_of_bus
-from pycluster.supervisor.plan.joining import Guest
+from pycluster.supervisor.plan.host_options import HostOptions, check_bus_port_conflict
+from pycluster.supervisor.plan.joining import JoiningHost
 from pycluster.supervisor.plan.machine import check_socket_group
-from pycluster.supervisor.plan.ports import with_pages
+from pycluster.supervisor.plan.ports import with_http_ports
 from pycluster.supervisor.plan.shared_ports import (
     with_memcached_ports,
     with_plain_ports,
     without_plain_ports,
 )
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
-from pycluster.supervisor.settings.settings import check_settings, check_together
+from pycluster.supervisor.settings.settings import check_combination, check_settings
 from pycluster.supervisor.settings.tls_settings import FILES
 from pycluster.supervisor.settings.users import check_password
 
@@ -89,25 +89,25 @@ class UpOptions:
                 log_format=self.log_format or LOG_FORMAT_DEFAULT,
             )
         except PlanError as exc:
-            raise InputError(f"{exc}: try {_what_fits(nodes, replicas)}") from exc
+            raise InputError(f"{exc}: try {_suggest_layouts(nodes, replicas)}") from exc
         except ValueError as exc:
             raise InputError(f"invalid cluster layout: {exc.args[0]}") from exc
         config = self.with_certificate(attrs.evolve(config, takes_guests=self.hosts.takes_guests))
         config = self.hosts.applied_to(self.with_ports(self.with_memory(config)))
         check_share(config)
-        return with_pages(config, self.metrics_port, self.console)
+        return with_http_ports(config, self.metrics_port, self.console)
 
-    def arrive(self) -> Guest | None:
+    def contact_cluster(self) -> JoiningHost | None:
         """Contact the cluster given by `--join`, if any. Raises `InputError`."""
         port = PORT_DEFAULT if self.port is None else self.port
-        return self.hosts.arrive(
+        return self.hosts.contact_cluster(
             main_host(self.bind or BIND_DEFAULT),
             port,
             self.settings,
             makes_certificate=self.makes_certificates,
         )
 
-    def config_of(self, guest: Guest) -> ClusterConfig:
+    def config_for_join(self, joiner: JoiningHost) -> ClusterConfig:
         """Build the config of a host that is joining a cluster. Raises `InputError`."""
         if self.replicas is not None or self.plain_ports or self.memcached_ports:
             raise InputError("--replicas, --plain-port and --memcached-port cannot be combined with --join")
@@ -116,29 +116,29 @@ class UpOptions:
         self._check_settings()
         port = PORT_DEFAULT if self.port is None else self.port
         bind = self.bind or BIND_DEFAULT
-        nodes = guest.plan(port=port, nodes=self.nodes, primaries=self.hosts.primaries)
+        nodes = joiner.plan(port=port, nodes=self.nodes, primaries=self.hosts.primaries)
         if not nodes:
             raise InputError("--join needs at least one node")
         if port + len(nodes) - 1 > PORT_MAX:
             raise InputError(f"{len(nodes)} nodes starting at port {port} would need ports above {PORT_MAX}")
         config = ClusterConfig(
-            cluster_id=guest.cluster.cluster_map.cluster_id,
-            secret=guest.cluster.secret,
+            cluster_id=joiner.cluster.cluster_map.cluster_id,
+            secret=joiner.cluster.secret,
             bus_secret=self.hosts.secret,
             host=main_host(bind),
             bind=bind,
             port=port,
-            replicas=guest.cluster.replicas,
+            replicas=joiner.cluster.replicas,
             nodes=nodes,
-            settings=guest.settings(self.settings),
+            settings=joiner.settings(self.settings),
             log_format=self.log_format or LOG_FORMAT_DEFAULT,
-            bus_port=guest.identity.bus_port,
-            relayed_ports=tuple(set(guest.plain_ports) - {plan.plain_port for plan in nodes}),
-            cache="" if "maxmemory" in self.settings else guest.cluster.cache,
-            port_settings=guest.cluster.port_settings,
-            memcached_ports=MemcachedPort.read_all(guest.cluster.memcached_ports) or (),
+            bus_port=joiner.identity.bus_port,
+            relayed_ports=tuple(set(joiner.plain_ports) - {plan.plain_port for plan in nodes}),
+            cache="" if "maxmemory" in self.settings else joiner.cluster.cache,
+            port_settings=joiner.cluster.port_settings,
+            memcached_ports=MemcachedPort.read_all(joiner.cluster.memcached_ports) or (),
         )
-        config = self.with_certificate(guest.with_certificate(self.with_memory(config)))
+        config = self.with_certificate(joiner.with_certificate(self.with_memory(config)))
         check_share(config)
         check_socket_group(config.settings)
         for plan in nodes:
@@ -146,10 +146,10 @@ class UpOptions:
                 raise InputError(
                     f"port {plan.port} is a plain port of the cluster; choose other node ports with --port"
                 )
-        if guest.identity.bus_host != config.host:
-            config = attrs.evolve(config, announce_host=guest.identity.bus_host)
-        check_port_of_bus(config)
-        return with_pages(config, self.metrics_port, self.console)
+        if joiner.identity.bus_host != config.host:
+            config = attrs.evolve(config, announce_host=joiner.identity.bus_host)
+        check_bus_port_conflict(config)
+        return with_http_ports(config, self.metrics_port, self.console)
 
     def applied_to(
         self,
@@ -168,21 +168,21 @@ class UpOptions:
             command = "add-node" if (self.nodes or 0) > count else "remove-node"
             raise InputError(
                 f"the cluster in {directory.path} has {count} nodes, not {self.nodes}; to resize "
-                f"it, run `{command_words(command, directory.path)}` while it is running"
+                f"it, run `{format_command(command, directory.path)}` while it is running"
             )
-        facts = {"replicas": config.replicas, "port": config.port}
-        for name, fact in facts.items():
-            wish = getattr(self, name)
-            if wish not in (None, fact):
+        fixed_values = {"replicas": config.replicas, "port": config.port}
+        for name, actual in fixed_values.items():
+            requested = getattr(self, name)
+            if requested not in (None, actual):
                 raise InputError(
-                    f"the cluster in {directory.path} was created with --{name} {fact}, which "
-                    f"cannot be changed to {wish}"
+                    f"the cluster in {directory.path} was created with --{name} {actual}, which "
+                    f"cannot be changed to {requested}"
                 )
         self._check_settings()
         changed = self.with_certificate(self.with_memory(config).with_settings(self.settings))
         if self.settings:
             check_password(changed.settings, self.settings)
-            check_together(changed.settings)
+            check_combination(changed.settings)
         replicas = None if self.hosts.bus_port or config.bus_port else config.replicas
         _check_consistency(changed.settings, replicas, up_options=self.settings)
         changed = attrs.evolve(changed, log_format=self.log_format or config.log_format)
@@ -191,7 +191,7 @@ class UpOptions:
         changed = self.hosts.applied_to(self.with_ports(changed, remote_primaries))
         if self.cache or self.port_settings or self.plain_ports or self.memcached_ports:
             check_share(changed)
-        return with_pages(changed, self.metrics_port, self.console)
+        return with_http_ports(changed, self.metrics_port, self.console)
 
     def with_ports(
         self, config: ClusterConfig, remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES
@@ -226,17 +226,17 @@ class UpOptions:
         return config
 
     @property
-    def gives_settings(self) -> bool:
+    def has_settings(self) -> bool:
         """True if the options contain settings for any node."""
         return bool(self.settings or self.port_settings) or self.cache is not None
 
     @property
-    def concerns_memory(self) -> bool:
+    def affects_memory(self) -> bool:
         """True if the options include a memory limit, an eviction policy or a port to open."""
         names_limit = self.cache is not None or bool(self.settings.keys() & {"maxmemory", "maxmemory-policy"})
         return names_limit or bool(self.plain_ports or self.memcached_ports)
 
-    def given_to(self, plan: NodePlan) -> Mapping[str, str]:
+    def settings_for(self, plan: NodePlan) -> Mapping[str, str]:
         """Return the settings in these options that apply to one node."""
         shared = {} if self.cache is None else {"maxmemory": self.cache}
         return {**shared, **self.settings, **self.port_settings.get(plan.plain_port, {})}
@@ -248,7 +248,7 @@ class UpOptions:
                 "--cache (shared by all nodes) and --maxmemory (per node) cannot be combined; pass only one"
             )
         check_settings(self.settings)
-        check_together(self.settings)
+        check_combination(self.settings)
         check_socket_group(self.settings)
         if self.settings.get("unixsocket"):
             raise InputError(
@@ -256,7 +256,7 @@ class UpOptions:
             )
 
 
-def _what_fits(nodes: int, replicas: int) -> str:
+def _suggest_layouts(nodes: int, replicas: int) -> str:
     """Suggest valid alternatives: the nearest valid node counts, or no replicas."""
     shard = 1 + replicas
     fewer = nodes - nodes % shard
@@ -274,9 +274,9 @@ def _check_consistency(
     acknowledged = settings.get("consistency") == "acknowledged"
     if "ack-replicas" in up_options and not acknowledged:
         raise InputError("--ack-replicas requires --consistency acknowledged")
-    wanted = int(settings.get("ack-replicas", "1"))
-    if acknowledged and replicas is not None and wanted > replicas:
+    required = int(settings.get("ack-replicas", "1"))
+    if acknowledged and replicas is not None and required > replicas:
         raise InputError(
-            f"writes must be acknowledged by {wanted} of the replicas, but each primary has "
+            f"writes must be acknowledged by {required} of the replicas, but each primary has "
             f"{replicas}; lower --ack-replicas or raise --replicas"
         )

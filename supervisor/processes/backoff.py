@@ -5,7 +5,7 @@ import attrs
 # The first crash after a stable period is restarted immediately. Repeated crashes double the delay.
 DELAY_FIRST_MS = 100
 DELAY_MAX_MS = 10_000
-SERVED_MS = 3_000
+STABLE_AFTER_MS = 3_000
 
 
 @attrs.define
@@ -18,7 +18,7 @@ class Backoff:
         """Return the delay before restarting a process that served for `served_ms`, capped at
         `DELAY_MAX_MS`.
         """
-        if served_ms >= SERVED_MS:
+        if served_ms >= STABLE_AFTER_MS:
             self.failures = 0
         self.failures += 1
         if self.failures == 1:

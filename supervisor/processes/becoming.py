@@ -12,16 +12,16 @@ from typing import Any, NoReturn
 from pycluster.runtime.private_socket import bind_privately
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.processes.placement import settle
+from pycluster.supervisor.processes.placement import pin_to_core
 
 # The exit status of a child whose pid record is locked by a running process (EX_TEMPFAIL in sysexits.h).
 STATUS_RECORD_LOCKED = 75
 
-Entries = Mapping[str, Callable[[dict[str, Any], Path, int | None], None]]
+EntryPoints = Mapping[str, Callable[[dict[str, Any], Path, int | None], None]]
 """The entry point for each kind of process, called with its spec, log file and CPU core."""
 
 
-def become(request: dict[str, Any], sockets: list[int], entries: Entries) -> int:
+def run_child(request: dict[str, Any], sockets: list[int], entry_points: EntryPoints) -> int:
     """Run the process that `request` describes, with the given plain port sockets. Return its exit status."""
     from pycluster.supervisor.directory.formats import release_record
 
@@ -36,12 +36,12 @@ def become(request: dict[str, Any], sockets: list[int], entries: Entries) -> int
     assert identity is not None, "a running process has a start time"
     lock.write({**request["fields"], **release_record(), **identity.to_record()})
     _set_name(request["name"])
-    _forgo_core_dumps()
+    _disable_core_dumps()
     if request["kind"] == "relay":
-        _become_relay(request["spec"], [lock.descriptor, *sockets])
-    claim = settle(request["cores"])
+        _exec_relay(request["spec"], [lock.descriptor, *sockets])
+    claim = pin_to_core(request["cores"])
     spec = {**request["spec"], "plain_sockets": tuple(sockets)}
-    entries[request["kind"]](spec, Path(request["log"]), claim.core if claim else None)
+    entry_points[request["kind"]](spec, Path(request["log"]), claim.core if claim else None)
     return 0
 
 
@@ -52,7 +52,7 @@ def _redirect_output(log: Path) -> None:
     os.close(descriptor)
 
 
-def _forgo_core_dumps() -> None:
+def _disable_core_dumps() -> None:
     """Disable core dumps. A process counts as alive until its dump is written, so gigabytes would delay its
     replacement.
 
@@ -68,7 +68,7 @@ def _set_name(name: str) -> None:
         Path("/proc/self/comm").write_text(name[:15])
 
 
-def _become_relay(spec: dict[str, Any], descriptors: list[int]) -> NoReturn:
+def _exec_relay(spec: dict[str, Any], descriptors: list[int]) -> NoReturn:
     """Exec the relay, which inherits the lock on its pid record and the plain port sockets."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as control:
         control.setblocking(False)

@@ -3,19 +3,19 @@
 import signal
 from pathlib import Path
 
-from pycluster.supervisor.processes.last_words import last_words
+from pycluster.supervisor.processes.last_words import last_log_message
 from pycluster.supervisor.processes.process import describe_status
 
 VMSTAT = Path("/proc/vmstat")
-KEEPS_ENDING = 3
+CRASH_LOOP_THRESHOLD = 3
 """This many consecutive crashes without a stable period count as a crash loop."""
 
 
-class Deaths:
+class CrashDiagnoser:
     """Detects OOM kills from the kernel's counter, which does not identify the killed process."""
 
     def __init__(self) -> None:
-        self._kills = memory_kills()
+        self._oom_kills = oom_kill_count()
 
     def reason(self, exit_status: int | None, failures: int, log: Path) -> str:
         """Return a diagnosis of a crash for the user, or an empty string if a restart is likely to succeed.
@@ -25,15 +25,15 @@ class Deaths:
             failures: The number of consecutive crashes, including this one.
             log: The node's log file.
         """
-        before, self._kills = self._kills, memory_kills()
-        if exit_status == -signal.SIGKILL and self._kills > before:
+        before, self._oom_kills = self._oom_kills, oom_kill_count()
+        if exit_status == -signal.SIGKILL and self._oom_kills > before:
             return "killed by the OOM killer: limit its memory with --maxmemory"
-        if failures < KEEPS_ENDING:
+        if failures < CRASH_LOOP_THRESHOLD:
             return ""
-        return f"crashing repeatedly: {last_words(log) or describe_status(exit_status)} ({log})"
+        return f"crashing repeatedly: {last_log_message(log) or describe_status(exit_status)} ({log})"
 
 
-def memory_kills() -> int:
+def oom_kill_count() -> int:
     """Return the number of OOM kills since boot, or 0 if the kernel does not report it."""
     try:
         lines = VMSTAT.read_text().splitlines()

@@ -8,8 +8,8 @@ from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import settings_of
-from pycluster.supervisor.processes.placement import cores_for, sees_others_claims
+from pycluster.supervisor.directory.node_settings import effective_settings
+from pycluster.supervisor.processes.placement import core_claims_are_shared, cores_for
 
 
 def node_request(
@@ -19,7 +19,7 @@ def node_request(
     return {
         "kind": "node",
         "name": f"node:{plan.name}",
-        "cores": cores_for(nodes_count, sorted(os.sched_getaffinity(0))) if sees_others_claims() else (),
+        "cores": cores_for(nodes_count, sorted(os.sched_getaffinity(0))) if core_claims_are_shared() else (),
         "log": str(directory.node_log(plan)),
         "record": str(directory.node_file(plan)),
         "fields": {"node_id": plan.node_id, "port": plan.port, "run_id": run_id},
@@ -32,7 +32,7 @@ def node_request(
             "port": plan.port,
             "directory": str(directory.node_directory(plan)),
             "bus_socket": str(directory.bus_socket),
-            "settings": settings_of(config, plan),
+            "settings": effective_settings(config, plan),
             "user_versions": {
                 name: each.version
                 for name, each in config.common.items()
@@ -54,7 +54,7 @@ def bus_request(directory: ClusterDirectory, config: ClusterConfig) -> dict[str,
         "cores": (),
         "log": str(directory.bus_log),
         "record": str(directory.bus_pid_file),
-        "fields": adoption.bus_facts(config),
+        "fields": adoption.bus_startup_settings(config),
         "spec": {
             "cluster_id": config.cluster_id,
             "directory": str(directory.path),

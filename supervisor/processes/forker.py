@@ -21,7 +21,7 @@ from pycluster.supervisor.processes.orphans import reap_orphans
 log = logging.getLogger(__name__)
 
 # Limit on uncollected exit statuses; the oldest are dropped.
-STATUSES_KEPT_MAX = 4_096
+EXIT_STATUSES_MAX = 4_096
 # Give up after this many consecutive fork servers exit before becoming ready.
 FORK_SERVER_FAILURES_MAX = 5
 # The fork server's exit report may arrive this long after the child's pidfd has signalled the exit.
@@ -35,11 +35,11 @@ class ForkServerProcess:
 
     def __init__(self, log_file: Path) -> None:
         """Start the process with its output going to `log_file`. Raises `OSError`."""
-        self.channel, theirs = socket.socketpair()
-        with theirs, log_file.open("ab") as output:
+        self.channel, child_end = socket.socketpair()
+        with child_end, log_file.open("ab") as output:
             self._process = subprocess.Popen(
-                [sys.executable, "-m", "pycluster.supervisor.nursery", str(theirs.fileno())],
-                pass_fds=[theirs.fileno()],
+                [sys.executable, "-m", "pycluster.supervisor.nursery", str(child_end.fileno())],
+                pass_fds=[child_end.fileno()],
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
@@ -65,7 +65,7 @@ class Forker:
         self._log_file = log_file
         self._fork_server = fork_server
         self._stream: FrameStream | None = None
-        self._sending = trio.Lock()
+        self._send_lock = trio.Lock()
         self._failures = 0
         self._failure: str | None = None
         self._changed = trio.Event()
@@ -85,12 +85,12 @@ class Forker:
 
     async def _supervise_fork_server(self) -> None:
         try:
-            await self._converse()
+            await self._read_reports()
             while self._failure is None:
                 log.warning("the fork server exited; restarting it")
                 self._fork_server.close()
                 self._fork_server = ForkServerProcess(self._log_file)
-                await self._converse()
+                await self._read_reports()
             log.error("can no longer start processes: %s", self._failure)
         finally:
             self._fork_server.close()
@@ -114,20 +114,20 @@ class Forker:
         stream = await self.wait_ready()
         sender, receiver = trio.open_memory_channel[ProcessIdentity](1)
         try:
-            async with self._sending:
+            async with self._send_lock:
                 self._pending.append(sender)
                 frame = encode_frame({"v": 1, "t": "Fork", "descriptors": len(descriptors), **request})
-                sent = await self._send_with(frame, descriptors) if descriptors else 0
+                sent = await self._send_with_fds(frame, descriptors) if descriptors else 0
                 await stream.send_encoded(frame[sent:])
             return await receiver.receive()
         except (trio.EndOfChannel, trio.BrokenResourceError, trio.ClosedResourceError) as exc:
             raise StartError("the fork server exited before it could start the process") from exc
 
-    async def _send_with(self, frame: bytes, descriptors: Sequence[int]) -> int:
+    async def _send_with_fds(self, frame: bytes, descriptors: Sequence[int]) -> int:
         """Send the start of a frame with the descriptors attached. Return the number of bytes sent."""
-        passed = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array("i", descriptors))
+        ancillary = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array("i", descriptors))
         try:
-            return await self._connection.sendmsg([frame], [passed])
+            return await self._connection.sendmsg([frame], [ancillary])
         except OSError as exc:
             raise trio.BrokenResourceError(str(exc)) from exc
 
@@ -141,7 +141,7 @@ class Forker:
                     await self._reported.wait()
         return self._statuses.pop(pid, None)
 
-    async def _converse(self) -> None:
+    async def _read_reports(self) -> None:
         self._connection = trio.socket.from_stdlib_socket(self._fork_server.channel)
         stream = FrameStream(trio.SocketStream(self._connection))
         try:
@@ -155,13 +155,13 @@ class Forker:
             self._failures += 1
             if self._failures >= FORK_SERVER_FAILURES_MAX and self._failure is None:
                 self._failure = "the fork server keeps exiting"
-            self._tell_waiters()
+            self._wake_waiters()
             while self._pending:
                 self._pending.popleft().close()
             with trio.CancelScope(shield=True):
                 await stream.aclose()
 
-    def _tell_waiters(self) -> None:
+    def _wake_waiters(self) -> None:
         self._changed.set()
         self._changed = trio.Event()
 
@@ -170,7 +170,7 @@ class Forker:
             case "Ready":
                 self._failures = 0
                 self._stream = stream
-                self._tell_waiters()
+                self._wake_waiters()
             case "Failed":
                 self._failure = message["reason"]
             case "Forked":
@@ -181,6 +181,6 @@ class Forker:
                 async with self._reported:
                     self._children.discard(message["pid"])
                     self._statuses[message["pid"]] = message["status"]
-                    while len(self._statuses) > STATUSES_KEPT_MAX:
+                    while len(self._statuses) > EXIT_STATUSES_MAX:
                         del self._statuses[next(iter(self._statuses))]
                     self._reported.notify_all()

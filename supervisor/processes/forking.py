@@ -14,7 +14,7 @@ from pycluster.runtime.frames import FrameDecoder, encode_frame
 from pycluster.runtime.logs import indent_traceback
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.runtime.shared_sockets import DESCRIPTORS_MAX
-from pycluster.supervisor.processes.becoming import Entries, become
+from pycluster.supervisor.processes.becoming import EntryPoints, run_child
 
 RECEIVE_BYTES = 64 * 1024
 
@@ -22,11 +22,11 @@ RECEIVE_BYTES = 64 * 1024
 class ForkServer:
     """Forks children and collects their exit statuses. Single-threaded, with no event loop."""
 
-    def __init__(self, channel: socket.socket, entries: Entries) -> None:
-        self._entries = entries
+    def __init__(self, channel: socket.socket, entry_points: EntryPoints) -> None:
+        self._entry_points = entry_points
         self._channel = channel
         self._decoder = FrameDecoder()
-        self._passed: list[int] = []
+        self._received_fds: list[int] = []
         self._wakeup_read, self._wakeup_write = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
 
     def serve(self) -> None:
@@ -48,16 +48,16 @@ class ForkServer:
                     return
 
     def _receive(self) -> bool:
-        data, passed, _flags, _address = socket.recv_fds(self._channel, RECEIVE_BYTES, DESCRIPTORS_MAX)
-        self._passed += passed
+        data, fds, _flags, _address = socket.recv_fds(self._channel, RECEIVE_BYTES, DESCRIPTORS_MAX)
+        self._received_fds += fds
         self._decoder.feed(data)
         while (request := self._decoder.next_frame()) is not None:
             # Descriptors arrive with the first bytes of their frame, in frame order.
             count = request.get("descriptors", 0)
-            sockets, self._passed = self._passed[:count], self._passed[count:]
+            sockets, self._received_fds = self._received_fds[:count], self._received_fds[count:]
             pid = os.fork()
             if pid == 0:
-                self._become(request, sockets)
+                self._run_child(request, sockets)
             for descriptor in sockets:
                 os.close(descriptor)
             identity = ProcessIdentity.of(pid)
@@ -77,7 +77,7 @@ class ForkServer:
     def _send(self, message: dict[str, Any]) -> None:
         self._channel.sendall(encode_frame({"v": 1, **message}))
 
-    def _become(self, request: dict[str, Any], sockets: list[int]) -> NoReturn:
+    def _run_child(self, request: dict[str, Any], sockets: list[int]) -> NoReturn:
         """In the child: run the process that `request` describes, then exit."""
         status = 1
         try:
@@ -86,14 +86,14 @@ class ForkServer:
                 signal.signal(signum, signal.SIG_DFL)
             signal.signal(signal.SIGINT, signal.default_int_handler)
             self._channel.close()
-            for descriptor in self._passed:
+            for descriptor in self._received_fds:
                 # These belong to another child. Left open here, they would keep a port open after it is
                 # closed.
                 os.close(descriptor)
             os.close(self._wakeup_read)
             os.close(self._wakeup_write)
             gc.enable()
-            status = become(request, sockets, self._entries)
+            status = run_child(request, sockets, self._entry_points)
         except SystemExit as exc:
             status = exc.code if isinstance(exc.code, int) else int(exc.code is not None)
         except BaseException:

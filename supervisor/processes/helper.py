@@ -22,7 +22,7 @@ from pycluster.supervisor.processes.process import describe_status, stop_all
 log = logging.getLogger(__name__)
 
 
-class HelperKeeper(ABC):
+class HelperManager(ABC):
     """Starts, adopts, restarts and stops one helper process.
 
     Args:
@@ -41,7 +41,7 @@ class HelperKeeper(ABC):
         self.identity: ProcessIdentity | None = None
         """The running process, or None."""
 
-    def follow(self, config: ClusterConfig) -> None:
+    def apply_config(self, config: ClusterConfig) -> None:
         """Apply a new cluster config."""
         self._config = config
         self._changed.set()
@@ -52,12 +52,12 @@ class HelperKeeper(ABC):
         backoff = Backoff()
         while not self._is_stopping:
             changed, request = self._changed, self._config and self._request(self._config)
-            self.identity = adoption.owner(self._record_file)
+            self.identity = adoption.lock_holder(self._record_file)
             record = read_record(self._record_file)
             wanted = {**request["fields"], "version": VERSION} if request else {}
             if self.identity and (not wanted or any(record.get(key) != wanted[key] for key in wanted)):
                 # Changing its startup parameters requires a restart.
-                await self._end(self.identity)
+                await self._terminate(self.identity)
                 self.identity = None
             if not request:
                 await changed.wait()
@@ -78,7 +78,7 @@ class HelperKeeper(ABC):
         """Stop the process and do not restart it."""
         self._is_stopping = True
         if self.identity is not None:
-            await self._end(self.identity)
+            await self._terminate(self.identity)
 
     @abstractmethod
     def _request(self, config: ClusterConfig) -> dict[str, Any] | None:
@@ -90,18 +90,18 @@ class HelperKeeper(ABC):
         """
         return ()
 
-    async def _end(self, identity: ProcessIdentity) -> None:
+    async def _terminate(self, identity: ProcessIdentity) -> None:
         await trio.to_thread.run_sync(stop_all, [identity])
 
     async def _watch(self, identity: ProcessIdentity, changed: trio.Event) -> None:
         """Wait until the process exits or the config changes."""
         async with trio.open_nursery() as tasks:
 
-            async def end_with_news() -> None:
+            async def cancel_on_change() -> None:
                 await changed.wait()
                 tasks.cancel_scope.cancel()
 
-            tasks.start_soon(end_with_news)
+            tasks.start_soon(cancel_on_change)
             await identity.wait_for_exit()
             self.identity = None
             status = describe_status(await self._forker.exit_status(identity.pid))

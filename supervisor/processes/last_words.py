@@ -7,22 +7,22 @@ from pathlib import Path
 from pycluster.runtime.text import split_lines
 
 READ_BYTES = 64 * 1024
-_REFUSAL = re.compile(r"([^:]+) \(os error \d+\)")
-_STAMP = re.compile(r"^\d{4}-\S+Z [A-Z]+ \S+ ")
+_OS_ERROR = re.compile(r"([^:]+) \(os error \d+\)")
+_LOG_PREFIX = re.compile(r"^\d{4}-\S+Z [A-Z]+ \S+ ")
 
 
-def last_words(path: Path, *, since_bytes: int = 0) -> str:
+def last_log_message(path: Path, *, since_bytes: int = 0) -> str:
     """Return the last non-empty log line without traceback decoration, or an empty string.
 
     Lines before offset `since_bytes` come from earlier processes and are ignored.
     """
-    said = (_STAMP.sub("", line.strip(" |+-")) for line in reversed(_last_lines(path, since_bytes)))
-    return next(filter(None, said), "")
+    messages = (_LOG_PREFIX.sub("", line.strip(" |+-")) for line in reversed(_last_lines(path, since_bytes)))
+    return next(filter(None, messages), "")
 
 
-def last_refusal(path: Path) -> str:
+def last_os_error(path: Path) -> str:
     """Return the last OS error in a log, such as `No space left on device`, or an empty string."""
-    found = (_REFUSAL.search(line) for line in reversed(_last_lines(path)))
+    found = (_OS_ERROR.search(line) for line in reversed(_last_lines(path)))
     return next((match[1].strip() for match in found if match), "")
 
 
@@ -37,7 +37,7 @@ def _last_lines(path: Path, since_bytes: int = 0) -> list[str]:
         return []
 
 
-def size_of(path: Path) -> int:
+def log_size(path: Path) -> int:
     """Return the size of a log in bytes, or 0 if it does not exist."""
     try:
         return path.stat().st_size

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Iterator
 from types import ModuleType
 
-LOADED_WHEN_USED = (
+LAZY_MODULES = (
     # Imported by trio, but only used by a bus with TLS between hosts. Nodes use the engine's TLS.
     "ssl",
     # Imported by trio for non-ASCII host names.
@@ -19,27 +19,27 @@ LOADED_WHEN_USED = (
 )
 """No pycluster module is listed, because an upgrade may replace its files before the first use."""
 
-_making_room = threading.Lock()
+_unregister_lock = threading.Lock()
 
 
 @contextlib.contextmanager
 def lean_imports() -> Iterator[None]:
     """Wrap the imports of a process that forks many children.
 
-    From here on, importing a module in `LOADED_WHEN_USED` loads nothing until one of its attributes is
+    From here on, importing a module in `LAZY_MODULES` loads nothing until one of its attributes is
     accessed.
     """
-    for name in LOADED_WHEN_USED:
-        sys.modules.setdefault(name, _LateModule(name))
-    forgetter = _SourceForgetter()
-    sys.meta_path.insert(0, forgetter)
+    for name in LAZY_MODULES:
+        sys.modules.setdefault(name, _LazyModule(name))
+    clearer = _LinecacheClearer()
+    sys.meta_path.insert(0, clearer)
     try:
         yield
     finally:
-        sys.meta_path.remove(forgetter)
+        sys.meta_path.remove(clearer)
 
 
-class _LateModule(ModuleType):
+class _LazyModule(ModuleType):
     """A proxy that loads a module on first attribute access.
 
     importlib's `LazyLoader` is not enough, because a second `import` statement for the module loads it.
@@ -49,13 +49,13 @@ class _LateModule(ModuleType):
         if name.startswith("__"):
             # The import system and introspection probe every module for `__path__` or `__file__`.
             raise AttributeError(name)
-        with _making_room:
+        with _unregister_lock:
             if sys.modules.get(self.__name__) is self:
                 del sys.modules[self.__name__]
         return getattr(importlib.import_module(self.__name__), name)
 
 
-class _SourceForgetter:
+class _LinecacheClearer:
     """A meta path finder that finds nothing, but drops the source text that attrs caches for its generated
     methods.
 

@@ -6,10 +6,10 @@ from pycluster.supervisor.advice import BIND_DEFAULT
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.processes.forker import Forker
-from pycluster.supervisor.processes.helper import HelperKeeper
+from pycluster.supervisor.processes.helper import HelperManager
 
 
-class MetricsKeeper(HelperKeeper):
+class MetricsManager(HelperManager):
     """Runs the metrics process on the configured ports."""
 
     def __init__(self, directory: ClusterDirectory, forker: Forker) -> None:
@@ -19,7 +19,7 @@ class MetricsKeeper(HelperKeeper):
     def _request(self, config: ClusterConfig) -> dict[str, Any] | None:
         if not (config.metrics_port or config.console_port):
             return None
-        facts = {
+        parameters = {
             "port": config.metrics_port,
             "bind": config.bind,
             "console_port": config.console_port,
@@ -32,6 +32,6 @@ class MetricsKeeper(HelperKeeper):
             "cores": (),
             "log": str(self._directory.metrics_log),
             "record": str(self._directory.metrics_pid_file),
-            "fields": facts,
-            "spec": {"directory": str(self._directory.path), **facts},
+            "fields": parameters,
+            "spec": {"directory": str(self._directory.path), **parameters},
         }

@@ -11,7 +11,7 @@ import attrs
 from pycluster.runtime import clock
 
 PROCESSES = Path("/proc")
-FIRST_PID_NAMESPACE = Path("pid:[4026531836]")
+INITIAL_PID_NAMESPACE = Path("pid:[4026531836]")
 """The initial PID namespace, whose inode number is fixed in Linux."""
 
 
@@ -28,14 +28,14 @@ def cores_for(node_count: int, cores: Sequence[int]) -> tuple[int, ...]:
     return tuple(cores) if 2 <= len(cores) >= node_count else ()
 
 
-def sees_others_claims() -> bool:
+def core_claims_are_shared() -> bool:
     """True if a core claim made here is visible to all nodes on this machine.
 
     Claims are scoped to a network namespace, so nodes in two containers could claim the same core while
     another is idle.
     """
     try:
-        if PROCESSES.joinpath("self/ns/pid").readlink() != FIRST_PID_NAMESPACE:
+        if PROCESSES.joinpath("self/ns/pid").readlink() != INITIAL_PID_NAMESPACE:
             return False
         # Only root may inspect PID 1. Outside a container, the network namespace is shared anyway.
         first, own = (PROCESSES.joinpath(process, "ns/net") for process in ("1", "self"))
@@ -76,7 +76,7 @@ def claim_core(cores: Sequence[int]) -> CoreClaim | None:
     return None
 
 
-def settle(cores: Sequence[int]) -> CoreClaim | None:
+def pin_to_core(cores: Sequence[int]) -> CoreClaim | None:
     """Pin this process to an unclaimed core, if there is one."""
     claim = claim_core(cores)
     if claim is not None:

@@ -37,9 +37,9 @@ class PlainSockets:
             InputError: a process outside the cluster listens on a port.
         """
         for port in self._by_port.keys() - set(config.shared_ports):
-            _end(self._by_port.pop(port))
+            _close_and_unlink(self._by_port.pop(port))
         wanted = set(config.shared_ports) - self._by_port.keys()
-        for path in sorted(directory.held_sockets()) if wanted else ():
+        for path in sorted(directory.fd_passing_sockets()) if wanted else ():
             found: dict[int, list[socket.socket]] = {}
             for each in fetch(path):
                 found.setdefault(port_of(each), []).append(each)
@@ -50,10 +50,10 @@ class PlainSockets:
                 else:
                     _close(sockets)
         for sockets in self._by_port.values():
-            _follow_access(sockets, config)
+            _update_permissions(sockets, config)
         for port in sorted(wanted):
             sockets = _listen(config.bind, port)
-            self._by_port[port] = [*sockets, *_listen_on_this_host(directory, config, port)]
+            self._by_port[port] = [*sockets, *_listen_unix(directory, config, port)]
 
     def descriptors(self, ports: Collection[int] | None = None) -> tuple[int, ...]:
         """Return the socket descriptors of the given ports, or of all ports."""
@@ -82,11 +82,9 @@ def _close(sockets: list[socket.socket]) -> None:
         each.close()
 
 
-def _listen_on_this_host(
-    directory: ClusterDirectory, config: ClusterConfig, port: int
-) -> list[socket.socket]:
+def _listen_unix(directory: ClusterDirectory, config: ClusterConfig, port: int) -> list[socket.socket]:
     """Listen on a port's companion Unix socket. Return an empty list if that is not possible."""
-    mode, group = _access(config)
+    mode, group = _socket_permissions(config)
     try:
         return [listen_unix(directory.path, port, mode=mode, group=group)]
     except OSError as exc:
@@ -94,11 +92,11 @@ def _listen_on_this_host(
         return []
 
 
-def _follow_access(sockets: list[socket.socket], config: ClusterConfig) -> None:
+def _update_permissions(sockets: list[socket.socket], config: ClusterConfig) -> None:
     """Update the Unix sockets' permissions, because the sockets outlive the node restarts that apply such
     settings.
     """
-    mode, group = _access(config)
+    mode, group = _socket_permissions(config)
     for path in (Path(each.getsockname()) for each in sockets if each.family == socket.AF_UNIX):
         try:
             change_access(path, mode=mode, group=group)
@@ -106,12 +104,12 @@ def _follow_access(sockets: list[socket.socket], config: ClusterConfig) -> None:
             log.warning("cannot change the permissions of %s: %s", path, exc)
 
 
-def _access(config: ClusterConfig) -> tuple[int, str]:
+def _socket_permissions(config: ClusterConfig) -> tuple[int, str]:
     """Return the configured mode and group for Unix sockets."""
     return int(config.settings.get("unixsocketperm", "0"), 8), config.settings.get("unixsocketgroup", "")
 
 
-def _end(sockets: list[socket.socket]) -> None:
+def _close_and_unlink(sockets: list[socket.socket]) -> None:
     """Close a port's sockets permanently. Unlink the Unix socket, as other processes may keep it open for a
     while.
     """

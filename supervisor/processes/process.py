@@ -18,17 +18,17 @@ SAVING_TIMEOUT_MS = 600_000
 # After SIGKILL, only kernel cleanup remains.
 KILL_TIMEOUT_MS = 5_000
 # How often the progress callback is called with the remaining processes.
-LOOK_INTERVAL_MS = 1_000
+PROGRESS_INTERVAL_MS = 1_000
 
 
-Watcher = Callable[[Sequence[ProcessIdentity]], None]
+ProgressCallback = Callable[[Sequence[ProcessIdentity]], None]
 
 
 def stop_all(
     identities: Iterable[ProcessIdentity],
     *,
     timeout_ms: int = STOP_TIMEOUT_MS,
-    watcher: Watcher | None = None,
+    on_progress: ProgressCallback | None = None,
 ) -> list[ProcessIdentity]:
     """Send SIGTERM to the processes and wait for them. Send SIGKILL to those still running after
     `timeout_ms`. Blocks.
@@ -36,31 +36,31 @@ def stop_all(
     Args:
         identities: The processes.
         timeout_ms: The grace period.
-        watcher: Called every second with the remaining processes.
+        on_progress: Called every second with the remaining processes.
 
     Returns:
         The processes that had to be killed.
     """
-    told = [identity for identity in identities if identity.send_signal(signal.SIGTERM)]
-    for identity in told:
+    signalled = [identity for identity in identities if identity.send_signal(signal.SIGTERM)]
+    for identity in signalled:
         # A suspended process (Ctrl-Z, SIGSTOP) only reacts to SIGCONT and SIGKILL.
         identity.send_signal(signal.SIGCONT)
-    waiting = wait_ended(told, timeout_ms=timeout_ms, watcher=watcher)
+    waiting = wait_for_exit(signalled, timeout_ms=timeout_ms, on_progress=on_progress)
     for identity in waiting:
         identity.send_signal(signal.SIGKILL)
-    wait_ended(waiting, timeout_ms=KILL_TIMEOUT_MS)
+    wait_for_exit(waiting, timeout_ms=KILL_TIMEOUT_MS)
     return waiting
 
 
-def wait_ended(
-    identities: Iterable[ProcessIdentity], *, timeout_ms: int, watcher: Watcher | None = None
+def wait_for_exit(
+    identities: Iterable[ProcessIdentity], *, timeout_ms: int, on_progress: ProgressCallback | None = None
 ) -> list[ProcessIdentity]:
     """Block until all processes have exited or the timeout expires. Return those that are still running.
 
-    `watcher` is called every second with the remaining processes.
+    `on_progress` is called every second with the remaining processes.
     """
     if not processes.HAS_PIDFDS:
-        return _wait_by_looking(identities, timeout_ms, watcher)
+        return _wait_by_polling(identities, timeout_ms, on_progress)
     with contextlib.ExitStack() as stack:
         poll = select.poll()
         waiting: dict[int, ProcessIdentity] = {}
@@ -71,27 +71,27 @@ def wait_ended(
                 poll.register(descriptor, select.POLLIN)
                 waiting[descriptor] = identity
         deadline_ms = clock.monotonic_ms() + timeout_ms
-        while waiting and (left_ms := deadline_ms - clock.monotonic_ms()) > 0:
-            ended = poll.poll(min(left_ms, LOOK_INTERVAL_MS))
-            for descriptor, _event in ended:
+        while waiting and (remaining_ms := deadline_ms - clock.monotonic_ms()) > 0:
+            exited = poll.poll(min(remaining_ms, PROGRESS_INTERVAL_MS))
+            for descriptor, _event in exited:
                 poll.unregister(descriptor)
                 del waiting[descriptor]
-            if watcher is not None and waiting and not ended:
-                watcher(list(waiting.values()))
+            if on_progress is not None and waiting and not exited:
+                on_progress(list(waiting.values()))
         return list(waiting.values())
 
 
-def _wait_by_looking(
-    identities: Iterable[ProcessIdentity], timeout_ms: int, watcher: Watcher | None
+def _wait_by_polling(
+    identities: Iterable[ProcessIdentity], timeout_ms: int, on_progress: ProgressCallback | None
 ) -> list[ProcessIdentity]:
-    now_ms = watched_ms = clock.monotonic_ms()
+    now_ms = reported_ms = clock.monotonic_ms()
     deadline_ms = now_ms + timeout_ms
     while (waiting := [each for each in identities if each.is_alive()]) and now_ms < deadline_ms:
         time.sleep(POLL_INTERVAL_S)
         now_ms = clock.monotonic_ms()
-        if watcher is not None and now_ms - watched_ms >= LOOK_INTERVAL_MS:
-            watcher(waiting)
-            watched_ms = now_ms
+        if on_progress is not None and now_ms - reported_ms >= PROGRESS_INTERVAL_MS:
+            on_progress(waiting)
+            reported_ms = now_ms
     return waiting
 
 

@@ -15,15 +15,15 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.processes.forker import Forker
-from pycluster.supervisor.processes.helper import HelperKeeper
+from pycluster.supervisor.processes.helper import HelperManager
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 
-LEAVING_S = 2.0
+DRAIN_TIMEOUT_S = 2.0
 """An upper bound on the time that a relay needs to drain its clients."""
 PROGRAM = Path(pycluster.node.__path__[0]) / "pycluster-relay"
 
 
-class RelayKeeper(HelperKeeper):
+class RelayManager(HelperManager):
     """Runs the relay if the cluster has both a bus port and a plain port.
 
     Args:
@@ -42,16 +42,16 @@ class RelayKeeper(HelperKeeper):
             raise StartError(f"{PROGRAM} is missing; reinstall pycluster")
         return self._sockets.descriptors()
 
-    async def _end(self, identity: ProcessIdentity) -> None:
+    async def _terminate(self, identity: ProcessIdentity) -> None:
         """Drain the relay, closing each connection after a reply, then stop it. New clients wait for the next
         relay.
         """
         # A relay that does not receive the request is stopped anyway.
         with contextlib.suppress(OSError), trio.socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as control:
             await control.sendto(b"leave\n", str(self._directory.path / CONTROL_NAME))
-        with trio.move_on_after(LEAVING_S):
+        with trio.move_on_after(DRAIN_TIMEOUT_S):
             await identity.wait_for_exit()
-        await super()._end(identity)
+        await super()._terminate(identity)
 
     def _request(self, config: ClusterConfig) -> dict[str, Any] | None:
         ports = sorted(config.shared_ports) if config.bus_port else []

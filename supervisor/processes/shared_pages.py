@@ -19,7 +19,7 @@ GAP_BYTES_MAX = 96
 """The largest gap between adjacent blocks: an allocator header, or integers allocated by the search
 itself.
 """
-OPEN_ROOM_BYTES = 4_096
+CONTIGUOUS_BYTES_MIN = 4_096
 """A run of adjacent blocks this long means that the allocator has reached unused memory."""
 PLUGS_MAX = 10_000
 """Limit per block size, which ends the search if the allocator never returns adjacent blocks."""
@@ -44,11 +44,11 @@ def keep_pages_shared() -> None:
 
 def plug_holes(allocate: Callable[[int], int], size_bytes: int) -> None:
     """Leak blocks of this size until they come from unused memory. `allocate` returns a block's address."""
-    previous = row_bytes = 0
+    previous = contiguous_bytes = 0
     for _ in range(PLUGS_MAX):
         address = allocate(size_bytes)
-        is_neighbour = abs(address - previous) <= size_bytes + GAP_BYTES_MAX
-        row_bytes = row_bytes + size_bytes if is_neighbour else 0
-        if row_bytes >= OPEN_ROOM_BYTES:
+        is_adjacent = abs(address - previous) <= size_bytes + GAP_BYTES_MAX
+        contiguous_bytes = contiguous_bytes + size_bytes if is_adjacent else 0
+        if contiguous_bytes >= CONTIGUOUS_BYTES_MIN:
             return
         previous = address

@@ -16,15 +16,15 @@ from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.port_user import listens
-from pycluster.supervisor.links.probe import Target, ask_all, execute
-from pycluster.supervisor.processes.last_words import last_refusal
+from pycluster.supervisor.directory.port_user import is_listening
+from pycluster.supervisor.links.probe import Target, execute, probe_nodes
+from pycluster.supervisor.processes.last_words import last_os_error
 from pycluster.supervisor.processes.process import (
     KILL_TIMEOUT_MS,
-    LOOK_INTERVAL_MS,
+    PROGRESS_INTERVAL_MS,
     SAVING_TIMEOUT_MS,
     STOP_TIMEOUT_MS,
-    wait_ended,
+    wait_for_exit,
 )
 
 SIGTERM_SETTING = "shutdown-on-sigterm"
@@ -36,7 +36,7 @@ def stop_nodes(
     config: ClusterConfig,
     nodes: Mapping[str, ProcessIdentity],
     *,
-    watcher: Callable[[], None] = lambda: None,
+    on_progress: Callable[[], None] = lambda: None,
 ) -> list[str]:
     """Send SIGTERM to nodes, then SIGKILL to those that are not exiting, saving or waiting for replicas.
     Blocks.
@@ -46,7 +46,7 @@ def stop_nodes(
     Args:
         config: The cluster config.
         nodes: The processes by node id.
-        watcher: Called every second while waiting.
+        on_progress: Called every second while waiting.
 
     Returns:
         A message for each node that was killed.
@@ -56,67 +56,72 @@ def stop_nodes(
         identity.send_signal(signal.SIGTERM)
         # A suspended process (Ctrl-Z, SIGSTOP) only handles SIGTERM after SIGCONT.
         identity.send_signal(signal.SIGCONT)
-    began_ms = clock.monotonic_ms()
-    busy_ms = dict.fromkeys(waiting, began_ms)
-    killed, insisted = [], set()
+    started_ms = clock.monotonic_ms()
+    busy_ms = dict.fromkeys(waiting, started_ms)
+    killed, forced = [], set()
     while waiting:
-        left = wait_ended(waiting.values(), timeout_ms=LOOK_INTERVAL_MS)
-        waiting = {plan: identity for plan, identity in waiting.items() if identity in left}
+        remaining = wait_for_exit(waiting.values(), timeout_ms=PROGRESS_INTERVAL_MS)
+        waiting = {plan: identity for plan, identity in waiting.items() if identity in remaining}
         if waiting:
-            watcher()
-        targets = [Target.to(config, plan) for plan in waiting]
-        for plan, node_reply in zip(list(waiting), ask_all(targets), strict=True):
+            on_progress()
+        targets = [Target.for_local_node(config, plan) for plan in waiting]
+        for plan, node_reply in zip(list(waiting), probe_nodes(targets), strict=True):
             now_ms = clock.monotonic_ms()
-            saves = node_reply is not None and node_reply.is_saving and now_ms - began_ms < SAVING_TIMEOUT_MS
+            saves = (
+                node_reply is not None and node_reply.is_saving and now_ms - started_ms < SAVING_TIMEOUT_MS
+            )
             if saves or (node_reply is not None and node_reply.awaits_replicas):
                 busy_ms[plan] = now_ms
-            elif node_reply is not None and node_reply.disk_problem and plan not in insisted:
-                insisted.add(plan)
-                _insist(Target.to(config, plan), waiting[plan])
+            elif node_reply is not None and node_reply.disk_problem and plan not in forced:
+                forced.add(plan)
+                _force_shutdown(Target.for_local_node(config, plan), waiting[plan])
             elif now_ms - busy_ms[plan] >= STOP_TIMEOUT_MS:
                 killed.append(f"{plan.name} did not exit in time and was killed")
                 identity = waiting.pop(plan)
                 identity.send_signal(signal.SIGKILL)
-                wait_ended([identity], timeout_ms=KILL_TIMEOUT_MS)
+                wait_for_exit([identity], timeout_ms=KILL_TIMEOUT_MS)
     return killed
 
 
-def have_saved(directory: ClusterDirectory, config: ClusterConfig) -> None:
+def enable_save_on_sigterm(directory: ClusterDirectory, config: ClusterConfig) -> None:
     """Configure all nodes to save on SIGTERM even though they have no save points. Blocks."""
     setting = ("CONFIG", "SET", SIGTERM_SETTING, "save")
     for plan in config.nodes:
-        living = adoption.living_node(directory, plan)
-        if living is None:
+        running = adoption.running_node(directory, plan)
+        if running is None:
             continue
-        target = Target.to(config, plan)
+        target = Target.for_local_node(config, plan)
         with contextlib.suppress(OSError):
             try:
                 execute(target, [setting])
             except PermissionError:
                 # The versions that created such clusters have no cluster secret and accept the password. To
                 # avoid leaking it, verify that the listener is the process that holds the node's record lock.
-                if not listens(living.identity, plan.port, user=directory.config_file.stat().st_uid):
+                if not is_listening(running.identity, plan.port, user=directory.config_file.stat().st_uid):
                     continue
                 password = config.settings.get("requirepass")
                 login = [("AUTH", password)] if password else []
                 execute(attrs.evolve(target, secret=""), [*login, setting])
 
 
-def _insist(target: Target, identity: ProcessIdentity) -> None:
+def _force_shutdown(target: Target, identity: ProcessIdentity) -> None:
     """Force a node to exit even if it cannot save its data."""
     with contextlib.suppress(OSError):
-        execute(target, [("CONFIG", "SET", SIGTERM_SETTING, " ".join([*_ways_to_end(target), "force"]))])
+        execute(
+            target,
+            [("CONFIG", "SET", SIGTERM_SETTING, " ".join([*_sigterm_shutdown_options(target), "force"]))],
+        )
         identity.send_signal(signal.SIGTERM)
 
 
-def _ways_to_end(target: Target) -> list[str]:
+def _sigterm_shutdown_options(target: Target) -> list[str]:
     """Return the SHUTDOWN options that a node uses on SIGTERM. Raises `OSError`."""
     [setting] = execute(target, [("CONFIG", "GET", SIGTERM_SETTING)])
-    words = str(setting[1]).split() if isinstance(setting, list) else []
-    return [word for word in words if word in ("save", "nosave", "now")]
+    options = str(setting[1]).split() if isinstance(setting, list) else []
+    return [option for option in options if option in ("save", "nosave", "now")]
 
 
-def ask_to_end(target: Target, *, saves: bool = False, is_forced: bool = False) -> str:
+def request_shutdown(target: Target, *, saves: bool = False, is_forced: bool = False) -> str:
     """Send SHUTDOWN to a node. Return its error if it keeps serving, for example because it cannot save data
     that no other node has, or else an empty string.
 
@@ -124,24 +129,24 @@ def ask_to_end(target: Target, *, saves: bool = False, is_forced: bool = False) 
     anything. An unresponsive node is left to `stop_nodes`.
     """
     try:
-        saves = saves or "save" in _ways_to_end(target)
-        words = ["NOSAVE", "FORCE"] if is_forced else ["SAVE"] if saves else []
-        [reply] = execute(target, [("SHUTDOWN", *words)], timeout_s=SAVING_TIMEOUT_MS // 1_000)
+        saves = saves or "save" in _sigterm_shutdown_options(target)
+        options = ["NOSAVE", "FORCE"] if is_forced else ["SAVE"] if saves else []
+        [reply] = execute(target, [("SHUTDOWN", *options)], timeout_s=SAVING_TIMEOUT_MS // 1_000)
     except OSError:
         return ""
     return str(reply) if isinstance(reply, hiredis.ReplyError) else ""
 
 
-def end_without_saving(target: Target, identity: ProcessIdentity) -> None:
+def shutdown_nosave(target: Target, identity: ProcessIdentity) -> None:
     """Stop a node that has left the cluster, discarding its data. Blocks."""
     with contextlib.suppress(OSError):
         execute(target, [("SHUTDOWN", "NOSAVE", "NOW", "FORCE")], timeout_s=KILL_TIMEOUT_MS // 1_000)
-    if wait_ended([identity], timeout_ms=KILL_TIMEOUT_MS):
+    if wait_for_exit([identity], timeout_ms=KILL_TIMEOUT_MS):
         identity.send_signal(signal.SIGKILL)
-        wait_ended([identity], timeout_ms=KILL_TIMEOUT_MS)
+        wait_for_exit([identity], timeout_ms=KILL_TIMEOUT_MS)
 
 
-def unsaved(
+def unsaved_data_message(
     directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, exit_status: int | None
 ) -> str | None:
     """Return a message if a node is known to have exited without saving its data, otherwise None."""
@@ -149,21 +154,21 @@ def unsaved(
     if (exit_status is None or exit_status < 0) and config.saves_on_stop:
         # The node was killed, or its exit status is unknown because another supervisor started it.
         is_unsaved = bool(disk_problem(directory.node_directory(plan)))
-    return could_not_save(directory, plan) if is_unsaved else None
+    return save_failure_message(directory, plan) if is_unsaved else None
 
 
-def could_not_save(directory: ClusterDirectory, plan: NodePlan) -> str:
+def save_failure_message(directory: ClusterDirectory, plan: NodePlan) -> str:
     """Return the message for a node that could not save its data, with the cause if it can be determined."""
     log_file = directory.node_log(plan)
     reason = disk_problem(directory.node_directory(plan))
     if not reason:
         # The incomplete file was deleted, so the disk may no longer be full.
-        refusal = last_refusal(log_file)
-        reason = f"{refusal}; see {log_file}" if refusal else f"see {log_file}"
+        error = last_os_error(log_file)
+        reason = f"{error}; see {log_file}" if error else f"see {log_file}"
     return f"{plan.name} could not save its data: {reason}"
 
 
-def leave_for_next_run(path: Path, config: ClusterConfig) -> None:
+def stage_restart_snapshot(path: Path, config: ClusterConfig) -> None:
     """Rename the node's RDB file so that the next start loads it once, and a restart after a crash does
     not.
     """
@@ -171,11 +176,11 @@ def leave_for_next_run(path: Path, config: ClusterConfig) -> None:
         (path / config.settings.get("dbfilename", "dump.rdb")).replace(path / RESTART_NAME)
 
 
-def refused_to_end(directory: ClusterDirectory, plan: NodePlan, refusal: str) -> str:
+def shutdown_refusal_message(directory: ClusterDirectory, plan: NodePlan, error: str) -> str:
     """Return the message for a node that refused to shut down."""
-    if refusal.startswith("BUSY"):
+    if error.startswith("BUSY"):
         return f"{plan.name} is busy running a script"
-    return could_not_save(directory, plan)
+    return save_failure_message(directory, plan)
 
 
 def disk_problem(path: Path) -> str:

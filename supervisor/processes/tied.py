@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pycluster.runtime.secret_settings import move_secrets_to_env
 
 
-def start_tied(
+def start_with_lifeline(
     build_args: Callable[[str], Sequence[str]], settings: Mapping[str, str], *, stdout: int, stderr: int
 ) -> tuple[subprocess.Popen[str], socket.socket]:
     """Run a Python module in a subprocess that exits when its socket to this process closes.
@@ -24,12 +24,12 @@ def start_tied(
     """
     environment, others = move_secrets_to_env(settings)
     options = [arg for name, value in others.items() for arg in (f"--{name}", value)]
-    ours, theirs = socket.socketpair()
-    with theirs:
+    parent_end, child_end = socket.socketpair()
+    with child_end:
         process = subprocess.Popen(
-            [sys.executable, "-m", *build_args(str(theirs.fileno())), *options],
+            [sys.executable, "-m", *build_args(str(child_end.fileno())), *options],
             env=environment,
-            pass_fds=[theirs.fileno()],
+            pass_fds=[child_end.fileno()],
             stdin=subprocess.DEVNULL,
             stdout=stdout,
             stderr=stderr,
@@ -37,10 +37,10 @@ def start_tied(
             # Keep Ctrl-C away from the child, which exits when this process closes the socket.
             start_new_session=True,
         )
-    return process, ours
+    return process, parent_end
 
 
-def last_complaint(process: subprocess.Popen[str]) -> str:
+def last_error_line(process: subprocess.Popen[str]) -> str:
     """Wait for a pycluster command to exit, and return its error: the last line of its standard error.
 
     Earlier lines report changed settings, not errors.

@@ -8,50 +8,58 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.renewal_turn import rolling_restart_lock
 from pycluster.supervisor.links import control
-from pycluster.supervisor.look.versions import check_successor
-from pycluster.supervisor.renewal.replacement import look_around, replace_supervisor, replace_witness
-from pycluster.supervisor.renewal.rolling import restart_one_by_one, wait_until_whole
-from pycluster.supervisor.report.wholeness import lone_primaries
-from pycluster.supervisor.wording import few
+from pycluster.supervisor.look.versions import check_upgrade
+from pycluster.supervisor.renewal.replacement import (
+    collect_cluster_state,
+    replace_supervisor,
+    replace_witness,
+)
+from pycluster.supervisor.renewal.rolling import restart_one_by_one, wait_until_healthy
+from pycluster.supervisor.report.wholeness import unreplicated_primaries
+from pycluster.supervisor.wording import join_truncated
 
-Say = Callable[[str], None]
+Report = Callable[[str], None]
 
 
-def renew_host(directory: ClusterDirectory, config: ClusterConfig, done: Say, note: Say) -> None:
+def rolling_restart_host(
+    directory: ClusterDirectory, config: ClusterConfig, report_done: Report, report_note: Report
+) -> None:
     """Restart this host's supervisor, bus and nodes, or its witness. Stops at the first failure.
 
     Args:
         directory: The cluster directory on this host.
         config: The cluster config.
-        done: Receives a message for each completed restart.
-        note: Receives warnings, and messages about what is being waited for.
+        report_done: Receives a message for each completed restart.
+        report_note: Receives warnings, and messages about what is being waited for.
 
     Raises:
         NotRunningError: no supervisor or witness is running.
         SupervisorError: a process does not come back or cannot read this host's files, or another rolling
             restart is in progress.
     """
-    with rolling_restart_lock(directory) as turn:
-        check_successor(directory, config)
-        seen = wait_until_whole(lambda: look_around(directory, config), note)
-        if config.nodes or adoption.living_supervisor(directory) is not None:
-            if alone := lone_primaries(seen):
-                note(f"{few(alone)}: no replica exists, so the data is unavailable during the restart")
-            with turn.replacing_supervisor():
+    with rolling_restart_lock(directory) as lock:
+        check_upgrade(directory, config)
+        state = wait_until_healthy(lambda: collect_cluster_state(directory, config), report_note)
+        if config.nodes or adoption.running_supervisor(directory) is not None:
+            if unreplicated := unreplicated_primaries(state):
+                report_note(
+                    f"{join_truncated(unreplicated)}: no replica exists, so the data is unavailable during the restart"
+                )
+            with lock.replacing_supervisor():
                 replace_supervisor(directory)
-            done("supervisor restarted")
+            report_done("supervisor restarted")
             control.request(directory.control_socket, {"t": "RestartBus"})
-            done("bus restarted")
+            report_done("bus restarted")
             for each in restart_one_by_one(
-                lambda: look_around(directory, config),
+                lambda: collect_cluster_state(directory, config),
                 lambda each: restart_node(directory, each.node_id),
-                note,
+                report_note,
             ):
-                done(f"{each.name} restarted")
+                report_done(f"{each.name} restarted")
         else:
             replace_witness(directory)
-            done("witness restarted")
-    done(f"this host runs pycluster {VERSION}")
+            report_done("witness restarted")
+    report_done(f"this host runs pycluster {VERSION}")
 
 
 def restart_node(directory: ClusterDirectory, node_id: str) -> None:

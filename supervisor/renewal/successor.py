@@ -15,11 +15,11 @@ import attrs
 from pycluster.supervisor.errors import InputError
 
 SEARCH_PATH = "PYTHONPATH"
-STOPPED_MEANWHILE = "the cluster was stopped while its supervisor was being replaced"
+STOPPED_DURING_REPLACEMENT = "the cluster was stopped while its supervisor was being replaced"
 
 
 @attrs.frozen(kw_only=True)
-class Successor:
+class ReexecCommand:
     """The command line of the replacement process.
 
     Attributes:
@@ -31,11 +31,11 @@ class Successor:
     search_path: str = ""
 
     @classmethod
-    def like_this(cls, directory: Path, command: str = "up") -> Self:
+    def from_current_environment(cls, directory: Path, command: str = "up") -> Self:
         """Build the command for a supervisor or `witness` from this process's Python environment."""
         words = (sys.executable, "-m", "pycluster.supervisor", command, "--dir", str(directory))
-        mark = ("--successor",) if command == "up" else ()
-        return cls(words=(*words, *mark), search_path=os.environ.get(SEARCH_PATH, ""))
+        flag = ("--successor",) if command == "up" else ()
+        return cls(words=(*words, *flag), search_path=os.environ.get(SEARCH_PATH, ""))
 
     def to_plain(self) -> dict[str, Any]:
         """Serialize the command for a request."""
@@ -49,7 +49,7 @@ class Successor:
             raise InputError(f"{words[0]} is not executable on this host")
         return cls(words=words, search_path=str(fields["search_path"]))
 
-    def take_over(self, *, lifeline: int | None = None, pid_file: str = "") -> NoReturn:
+    def execute(self, *, lifeline: int | None = None, pid_file: str = "") -> NoReturn:
         """Exec the replacement.
 
         `lifeline` and `pid_file` are passed on from `up`. Raises `OSError`.

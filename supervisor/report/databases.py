@@ -46,15 +46,15 @@ class LoadMeter:
     """Computes per-database command rates from consecutive samples. The first covers the node's uptime."""
 
     def __init__(self) -> None:
-        self._known: dict[str, tuple[int, Mapping[int, DatabaseState]]] = {}
+        self._previous: dict[str, tuple[int, Mapping[int, DatabaseState]]] = {}
 
     def read(
-        self, run: str, databases: Mapping[int, DatabaseState], uptime_s: float
+        self, process_key: str, databases: Mapping[int, DatabaseState], uptime_s: float
     ) -> tuple[DatabaseReport, ...]:
-        """Return the rates of a node's databases. `run` identifies the node's process."""
+        """Return the rates of a node's databases. `process_key` identifies the node's process."""
         now_ms = clock.monotonic_ms()
-        since_ms, before = self._known.get(run, (now_ms - int(uptime_s * 1_000), {}))
-        self._known[run] = (now_ms, databases)
+        since_ms, before = self._previous.get(process_key, (now_ms - int(uptime_s * 1_000), {}))
+        self._previous[process_key] = (now_ms, databases)
         seconds = max((now_ms - since_ms) / 1_000, 0.001)
         return tuple(
             DatabaseReport(

@@ -1,7 +1,7 @@
 """Formats key names, which are arbitrary bytes, for display."""
 
 
-def shown(name: str, *, width: int | None = None) -> str:
+def format_key(name: str, *, width: int | None = None) -> str:
     """Format a key name unambiguously on one line.
 
     Args:
@@ -12,7 +12,7 @@ def shown(name: str, *, width: int | None = None) -> str:
         The name with unprintable bytes escaped like `\\x0a` and with backslashes doubled, so that different
         keys never look alike.
     """
-    text = "".join(map(_shown, name[: None if width is None else width + 1]))
+    text = "".join(map(_escape_character, name[: None if width is None else width + 1]))
     if width is None:
         return text
     from rich.cells import cell_len, set_cell_size
@@ -21,7 +21,7 @@ def shown(name: str, *, width: int | None = None) -> str:
     return text if cell_len(text) <= width else f"{set_cell_size(text, width - 1)}…"
 
 
-def _shown(character: str) -> str:
+def _escape_character(character: str) -> str:
     if character == "\\":
         return "\\\\"
     if character.isprintable():

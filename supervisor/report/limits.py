@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
-from pycluster.supervisor.wording import few, listed
+from pycluster.supervisor.wording import join_truncated, join_with_and
 
 
 class NodeLimit(NamedTuple):
@@ -30,7 +30,7 @@ def describe_limits(nodes: Iterable[NodeLimit], memcached_ports: Sequence[Memcac
         shared = [port, *(each.port for each in memcached_ports if each.plain_port == port != each.port)]
         label = describe_ports(names, shared if port else ())
         if port and sum(key[0] == port for key in groups) > 1:
-            label += f" ({few(names)})"
+            label += f" ({join_truncated(names)})"
         effect = " (writes fail when full)" if limit_bytes and policy == "noeviction" else ""
         lines.append(
             f"{'' if lines else 'memory':10}{label}: {describe_limit(limit_bytes)}, {policy}{effect}"
@@ -41,12 +41,12 @@ def describe_limits(nodes: Iterable[NodeLimit], memcached_ports: Sequence[Memcac
 def describe_ports(node_names: Sequence[str], shared_ports: Sequence[int]) -> str:
     """Name a group of nodes by its plain and memcached ports, or by the nodes' own ports if it has none."""
     if shared_ports:
-        return f"port{'s' if len(shared_ports) > 1 else ''} {listed([*map(str, shared_ports)])}"
+        return f"port{'s' if len(shared_ports) > 1 else ''} {join_with_and([*map(str, shared_ports)])}"
     if len(node_names) == 1:
         return f"port {node_names[0]}"
     first = int(node_names[0]) if node_names[0].isdecimal() else 0
     is_range = [*node_names] == [str(first + index) for index in range(len(node_names))]
-    return f"ports {first}-{node_names[-1]}" if is_range else f"ports {few(node_names)}"
+    return f"ports {first}-{node_names[-1]}" if is_range else f"ports {join_truncated(node_names)}"
 
 
 def describe_limit(limit_bytes: int) -> str:

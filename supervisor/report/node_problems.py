@@ -4,17 +4,17 @@ import re
 from collections.abc import Iterator, Mapping
 
 _DATABASE = re.compile(r"db\d+")
-MEMORY_LEFT_BYTES_MAX = 1024 * 1024
-MEMORY_LEFT_SHARE_MAX = 0.01
+FULL_MARGIN_BYTES = 1024 * 1024
+FULL_MARGIN_RATIO = 0.01
 """A full node may have up to this fraction of its limit free, as client buffers also count towards the
 limit.
 """
 EVICTING_MS_MAX = 1_000
 """How long a node with an evicting policy may exceed its limit before it is considered unable to evict."""
-CLEAR_GAIN = 3.0
+HIT_RATE_GAIN_MIN = 3.0
 """The minimum hit rate gain, in percentage points, for which a change is recommended."""
 _ADVICE = "advice_hit_rate_"
-LINK_PROBLEM_S = 5
+LINK_GRACE_S = 5
 """How long a replica may lag or be disconnected unreported, as happens after a restart or with a large
 value.
 """
@@ -34,7 +34,9 @@ def memory_problem(fields: Mapping[str, str]) -> str:
         return ""
     policy = fields.get("maxmemory_policy", "")
     has_expiring = any(
-        int(_parts(value).get("expires", "0")) for name, value in fields.items() if _DATABASE.fullmatch(name)
+        int(_parse_pairs(value).get("expires", "0"))
+        for name, value in fields.items()
+        if _DATABASE.fullmatch(name)
     )
     if policy.startswith("allkeys-") or (policy.startswith("volatile-") and has_expiring):
         # Only the node knows which keys are protected. Evicting down to a lowered limit also takes time, but
@@ -43,7 +45,7 @@ def memory_problem(fields: Mapping[str, str]) -> str:
         is_full, reason = is_stuck and "errorstat_OOM" in fields, "no evictable keys remain"
     else:
         left_bytes = limit_bytes - int(fields.get("used_memory", "0"))
-        is_full = left_bytes <= min(MEMORY_LEFT_BYTES_MAX, MEMORY_LEFT_SHARE_MAX * limit_bytes)
+        is_full = left_bytes <= min(FULL_MARGIN_BYTES, FULL_MARGIN_RATIO * limit_bytes)
         reason = (
             "the policy is noeviction"
             if policy == "noeviction"
@@ -58,19 +60,19 @@ def memory_advice(fields: Mapping[str, str]) -> str:
     """Recommend a policy or more memory if that would clearly raise the hit rate; empty otherwise."""
     if "advice_hit_rate" not in fields:
         return ""
-    present = float(fields["advice_hit_rate"])
+    current_rate = float(fields["advice_hit_rate"])
     rates = {
         name.removeprefix(_ADVICE): float(rate) for name, rate in fields.items() if name.startswith(_ADVICE)
     }
     policies = {name: rate for name, rate in rates.items() if not name.startswith("memory_")}
-    ways = [(rate, f"with maxmemory-policy {name}") for name, rate in policies.items()]
-    rate, way = max(ways, default=(0.0, ""))
-    if rate < present + CLEAR_GAIN:
+    options = [(rate, f"with maxmemory-policy {name}") for name, rate in policies.items()]
+    rate, option = max(options, default=(0.0, ""))
+    if rate < current_rate + HIT_RATE_GAIN_MIN:
         # Suggest more memory only if no policy helps, as a policy change is free.
-        rate, way = rates.get("memory_125", 0.0), "with 25 % more memory"
-    if rate < present + CLEAR_GAIN:
+        rate, option = rates.get("memory_125", 0.0), "with 25 % more memory"
+    if rate < current_rate + HIT_RATE_GAIN_MIN:
         return ""
-    return f"would have a hit rate of {rate:.0f} % {way}, up from {present:.0f} %"
+    return f"would have a hit rate of {rate:.0f} % {option}, up from {current_rate:.0f} %"
 
 
 def link_problem(fields: Mapping[str, str]) -> str:
@@ -90,16 +92,16 @@ def _disk_problems(fields: Mapping[str, str]) -> Iterator[str]:
 
 def _link_problems(fields: Mapping[str, str]) -> Iterator[str]:
     seconds = int(fields.get("master_link_problem_since_seconds", "0"))
-    if seconds >= LINK_PROBLEM_S:
+    if seconds >= LINK_GRACE_S:
         yield f"has made no replication progress for {seconds} s: {fields['master_link_problem']}"
     for number in range(min(int(fields.get("connected_slaves", "0")), len(fields))):
-        behind = _parts(fields.get(f"slave{number}_behind", ""))
-        if int(behind.get("seconds", "0")) >= LINK_PROBLEM_S:
-            replica = _parts(fields[f"slave{number}"])
-            place = f"{replica['ip']}:{replica['port']}"
-            how = f"lagging for {behind['seconds']} s"
-            yield f"has a replica that has been {how}: {place} is {behind['bytes']} bytes behind"
+        lag = _parse_pairs(fields.get(f"slave{number}_behind", ""))
+        if int(lag.get("seconds", "0")) >= LINK_GRACE_S:
+            replica = _parse_pairs(fields[f"slave{number}"])
+            address = f"{replica['ip']}:{replica['port']}"
+            lag_text = f"lagging for {lag['seconds']} s"
+            yield f"has a replica that has been {lag_text}: {address} is {lag['bytes']} bytes behind"
 
 
-def _parts(text: str) -> dict[str, str]:
+def _parse_pairs(text: str) -> dict[str, str]:
     return dict(part.partition("=")[::2] for part in text.split(","))

@@ -18,7 +18,7 @@ from pycluster.supervisor.report.node_problems import (
 
 # Larger than any valid CLUSTER NODES reply, even with a thousand nodes and fragmented slots.
 REPLY_BYTES_MAX = 4 * 1024 * 1024
-REPLIES = 3
+REPLY_COUNT = 3
 _INFO = (
     "INFO",
     "server",
@@ -42,7 +42,7 @@ class ProbeError(Exception):
 class NodeRole:
     """One line of CLUSTER NODES. A replica behind a plain port knows only its primary's port.
 
-    `address` is the `host:port` advertised to clients. `is_heard` is False if the node's link is
+    `address` is the `host:port` advertised to clients. `is_connected` is False if the node's link is
     disconnected, so that its health is unknown.
     """
 
@@ -53,7 +53,7 @@ class NodeRole:
     flags: frozenset[str]
     primary_port: int = 0
     address: str = ""
-    is_heard: bool = True
+    is_connected: bool = True
 
     @property
     def slot_count(self) -> int:
@@ -87,7 +87,7 @@ class NodeReply:
         memory_problem: Describes why it refuses writes with OOM, if it does.
         memory_advice: A change that would raise its hit rate, if any.
         link_problem: Describes stalled replication, if any.
-        not_run: The number of replicated commands that it failed to execute.
+        failed_commands: The number of replicated commands that it failed to execute.
         maxclients: Its connection limit; 0 if not reported.
         databases: The database counters of a node behind a plain port.
         uptime_s: The period that the database counters cover.
@@ -107,7 +107,7 @@ class NodeReply:
     memory_problem: str = ""
     memory_advice: str = ""
     link_problem: str = ""
-    not_run: int = 0
+    failed_commands: int = 0
     maxclients: int = 0
     databases: Mapping[int, DatabaseState] = attrs.field(factory=dict)
     uptime_s: int = 0
@@ -117,7 +117,7 @@ class NodeReply:
     maxmemory_policy: str = ""
 
 
-class Conversation:
+class StatusProbe:
     """A sans-I/O probe: send `request`, then pass the received bytes to `feed`.
 
     The request pipelines CLUSTER INFO, CLUSTER NODES and INFO. A node behind a plain port has no cluster
@@ -129,8 +129,8 @@ class Conversation:
         self._reader = hiredis.Reader(encoding="utf-8", errors="replace")
         self._replies: list[str] = []
         self._received_bytes = 0
-        asked = [_INFO_PLAIN] if is_plain else [("CLUSTER", "INFO"), ("CLUSTER", "NODES"), _INFO]
-        self.request = b"".join(map(pack_words, asked))
+        commands = [_INFO_PLAIN] if is_plain else [("CLUSTER", "INFO"), ("CLUSTER", "NODES"), _INFO]
+        self.request = b"".join(map(pack_command, commands))
 
     def feed(self, data: bytes) -> NodeReply | None:
         """Return the parsed reply once it is complete, and None until then. Raise `ProbeError` if it is
@@ -142,17 +142,17 @@ class Conversation:
         self._reader.feed(data)
         try:
             while (reply := self._reader.gets()) is not False:
-                self._take(reply)
+                self._add_reply(reply)
         except hiredis.ProtocolError as exc:
             raise ProbeError(str(exc)) from exc
-        if len(self._replies) < (1 if self._is_plain else REPLIES):
+        if len(self._replies) < (1 if self._is_plain else REPLY_COUNT):
             return None
         try:
             return parse_plain(self._replies[0]) if self._is_plain else parse_reply(*self._replies)
         except PARSE_ERRORS as exc:
             raise ProbeError(f"malformed INFO field: {exc!r:.200}") from exc
 
-    def _take(self, reply: object) -> None:
+    def _add_reply(self, reply: object) -> None:
         if isinstance(reply, hiredis.ReplyError):
             raise ProbeError(str(reply))
         elif isinstance(reply, str):
@@ -218,7 +218,7 @@ def _node_reply(
         memory_problem=memory_problem(fields),
         memory_advice=memory_advice(fields),
         link_problem=link_problem(fields),
-        not_run=int(fields.get("master_commands_not_run", "0")),
+        failed_commands=int(fields.get("master_commands_not_run", "0")),
         maxclients=int(fields.get("maxclients", "0")),
         used_bytes=int(fields.get("used_memory", "0")),
         maxmemory_bytes=int(fields.get("maxmemory", "0")),
@@ -237,7 +237,7 @@ def _parse_replication(fields: Mapping[str, str]) -> ReplicationState:
         raise ProbeError(f"malformed INFO replication reply: {fields!s:.200}") from exc
 
 
-def pack_words(args: tuple[str, ...]) -> bytes:
+def pack_command(args: tuple[str, ...]) -> bytes:
     """Encode a command in RESP."""
     # The hiredis type stub declares a one-element tuple.
     packed: bytes = hiredis.pack_command(args)  # type: ignore[arg-type]
@@ -259,7 +259,7 @@ def _parse_line(line: str) -> NodeRole:
         slots=slots,
         flags=flags,
         address=fields[1].partition("@")[0],
-        is_heard=fields[7] == "connected",
+        is_connected=fields[7] == "connected",
     )
 
 

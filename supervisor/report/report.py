@@ -18,7 +18,7 @@ FAILED = "failed"
 """The state of a failed node on another host, for which no details are available."""
 CUT_OFF = "cut off"
 """The state of a witness that cannot reach a quorum."""
-NOT_RUN = "could not run"
+FAILED_COMMANDS_PREFIX = "could not run"
 """The prefix of `trouble` for a replica that failed to execute replicated commands."""
 
 
@@ -124,8 +124,8 @@ class WaitReport:
     plain_port: int = 0
 
     def __str__(self) -> str:
-        what = f"port {self.plain_port}" if self.plain_port else f"slots {self.slots}"
-        return f"{what} cannot accept writes: waiting for {self.waits_for}"
+        subject = f"port {self.plain_port}" if self.plain_port else f"slots {self.slots}"
+        return f"{subject} cannot accept writes: waiting for {self.waits_for}"
 
 
 @attrs.frozen(kw_only=True)
@@ -171,21 +171,21 @@ class ClusterReport:
         means that no node is known to be serving, or that this host has no nodes and its bus is stopped or
         partitioned. Anything else is `degraded`.
         """
-        everywhere = (*self.nodes, *self.elsewhere)
+        all_nodes = (*self.nodes, *self.elsewhere)
         has_faults = bool(self.hosts_away or self.waits or self.replication_stalls)
         if not self.nodes and self.bus.state != SERVING:
             return "down"
-        if not everywhere:
+        if not all_nodes:
             return "degraded" if has_faults else "ok"
-        serving = [node for node in everywhere if node.state == SERVING]
+        serving = [node for node in all_nodes if node.state == SERVING]
         if not serving:
             return "down"
-        is_looked_after = not self.nodes or (self.supervisor_pid is not None and self.supervisor_answers)
-        are_there = len(serving) == len(everywhere) and not has_faults and is_looked_after
-        are_well = are_there and not any(
+        is_supervised = not self.nodes or (self.supervisor_pid is not None and self.supervisor_answers)
+        all_serving = len(serving) == len(all_nodes) and not has_faults and is_supervised
+        all_healthy = all_serving and not any(
             node.disk_problem or node.memory_problem or node.link_problem for node in serving
         )
-        return "ok" if are_well and self.is_served else "degraded"
+        return "ok" if all_healthy and self.is_served else "degraded"
 
     @property
     def is_served(self) -> bool:
@@ -259,19 +259,21 @@ def node_reports(
     """
     return tuple(
         _node_report(config, plan, processes[plan.node_id], node_replies, loads)
-        for plan in config.staying_nodes
+        for plan in config.active_nodes
     )
 
 
-def reports_elsewhere(config: ClusterConfig, node_replies: Mapping[str, NodeReply]) -> tuple[NodeReport, ...]:
+def remote_node_reports(
+    config: ClusterConfig, node_replies: Mapping[str, NodeReply]
+) -> tuple[NodeReport, ...]:
     """Build the reports of the nodes on other hosts from the local nodes' replies."""
-    here = {plan.node_id: plan.name for plan in config.staying_nodes}
+    local_names = {plan.node_id: plan.name for plan in config.active_nodes}
     roles = {
         node_id: role for node_reply in node_replies.values() for node_id, role in node_reply.roles.items()
     }
     reports = []
     for node_id, role in roles.items():
-        if node_id in here:
+        if node_id in local_names:
             continue
         host, _, port = role.address.rpartition(":")
         primary_id = role.primary_id or ""
@@ -283,10 +285,10 @@ def reports_elsewhere(config: ClusterConfig, node_replies: Mapping[str, NodeRepl
                 host=host,
                 port=int(port or 0),
                 role=role.role,
-                primary=here.get(primary_id) or (primary.address if primary else role.primary_id),
+                primary=local_names.get(primary_id) or (primary.address if primary else role.primary_id),
                 slots=role.slots,
                 pid=None,
-                state=_state_elsewhere(role),
+                state=_remote_state(role),
                 restarts=0,
                 cpu_percent=None,
                 memory_bytes=None,
@@ -296,10 +298,10 @@ def reports_elsewhere(config: ClusterConfig, node_replies: Mapping[str, NodeRepl
     return tuple(sorted(reports, key=lambda node: (node.host, node.port)))
 
 
-def _state_elsewhere(role: NodeRole) -> str:
+def _remote_state(role: NodeRole) -> str:
     if role.flags & {"fail", "fail?"}:
         return FAILED
-    return SERVING if role.is_heard else SILENT
+    return SERVING if role.is_connected else SILENT
 
 
 def _node_report(
@@ -310,37 +312,39 @@ def _node_report(
     loads: LoadMeter,
 ) -> NodeReport:
     role = _role_of(plan.node_id, node_replies)
-    mine = _replication_of(plan.node_id, node_replies)
-    leader = _primary_of(config, role)
-    primary = _replication_of(leader.node_id, node_replies) if leader else None
+    replication = _replication_of(plan.node_id, node_replies)
+    primary_plan = _primary_of(config, role)
+    primary = _replication_of(primary_plan.node_id, node_replies) if primary_plan else None
     node_reply = node_replies.get(plan.node_id)
-    is_comparable = mine is not None and primary is not None and mine.link == "up"
+    is_comparable = replication is not None and primary is not None and replication.link == "up"
     return NodeReport(
         name=plan.name,
         node_id=plan.node_id,
         host=config.host,
         port=plan.port,
         role=role.role if role else None,
-        primary=leader.name if leader else _address_of(role, node_replies),
+        primary=primary_plan.name if primary_plan else _address_of(role, node_replies),
         slots=role.slots if role else (),
         pid=process.pid,
         state=process.state,
         restarts=process.restarts,
-        trouble=process.trouble or _not_run(node_reply),
+        trouble=process.trouble or _failed_commands_message(node_reply),
         cpu_percent=process.usage.cpu_percent if process.usage else None,
         memory_bytes=process.usage.memory_bytes if process.usage else None,
         uptime_s=process.usage.uptime_s if process.usage else None,
-        link=mine.link if mine else None,
-        offset=mine.offset if mine else None,
+        link=replication.link if replication else None,
+        offset=replication.offset if replication else None,
         # The two offsets were sampled at different times, so the difference may be negative.
-        lag_bytes=max(primary.offset - mine.offset, 0) if is_comparable and primary and mine else None,
+        lag_bytes=max(primary.offset - replication.offset, 0)
+        if is_comparable and primary and replication
+        else None,
         plain_port=plan.plain_port,
         databases=_databases(node_reply, process, loads),
-        **({name: getattr(node_reply, name) for name in _SAID} if node_reply else {}),
+        **({name: getattr(node_reply, name) for name in _COPIED_FIELDS} if node_reply else {}),
     )
 
 
-_SAID = (
+_COPIED_FIELDS = (
     "disk_problem",
     "memory_problem",
     "memory_advice",
@@ -353,11 +357,11 @@ _SAID = (
 """The fields that are copied unchanged from `NodeReply` to `NodeReport`."""
 
 
-def _not_run(node_reply: NodeReply | None) -> str:
+def _failed_commands_message(node_reply: NodeReply | None) -> str:
     """Describe the replicated commands that a replica failed to execute, if any."""
-    if node_reply is None or not node_reply.not_run:
+    if node_reply is None or not node_reply.failed_commands:
         return ""
-    return f"{NOT_RUN} {node_reply.not_run} commands replicated from its primary; see its log for details"
+    return f"{FAILED_COMMANDS_PREFIX} {node_reply.failed_commands} commands replicated from its primary; see its log for details"
 
 
 def _databases(
@@ -403,16 +407,16 @@ class UsageMeter:
     """Measures the resource usage of processes. Keeps each previous sample to compute the CPU percentage."""
 
     def __init__(self) -> None:
-        self._known: dict[int, psutil.Process] = {}
+        self._processes: dict[int, psutil.Process] = {}
 
     def read(self, pid: int) -> Usage | None:
         """Return a process's usage, or None if it has exited. The first CPU percentage covers its whole
         lifetime.
         """
-        process = self._known.get(pid)
+        process = self._processes.get(pid)
         try:
             if process is None or not process.is_running():
-                return self._first(pid)
+                return self._first_sample(pid)
             with process.oneshot():
                 return Usage(
                     cpu_percent=process.cpu_percent(),
@@ -420,14 +424,14 @@ class UsageMeter:
                     uptime_s=_age_s(process),
                 )
         except psutil.Error:
-            self._known.pop(pid, None)
+            self._processes.pop(pid, None)
             return None
 
-    def _first(self, pid: int) -> Usage:
+    def _first_sample(self, pid: int) -> Usage:
         process = psutil.Process(pid)
         process.cpu_percent()
         times, age_s = process.cpu_times(), _age_s(process)
-        self._known[pid] = process
+        self._processes[pid] = process
         return Usage(
             cpu_percent=round(100 * (times.user + times.system) / max(age_s, 0.01), 1),
             memory_bytes=process.memory_info().rss,

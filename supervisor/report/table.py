@@ -17,12 +17,12 @@ SLOT_TEXT_MAX = 24
 class Column:
     """A column's title and cell formatter.
 
-    If the table is too wide, columns with a `dispensability` above 0 are dropped, highest first.
+    If the table is too wide, columns with a `drop_priority` above 0 are dropped, highest first.
     """
 
     title: str
     cell: Callable[[NodeReport], str]
-    dispensability: int = 0
+    drop_priority: int = 0
 
 
 def _role(node: NodeReport) -> str:
@@ -64,7 +64,7 @@ def _uptime(node: NodeReport) -> str:
     return "-" if node.uptime_s is None else _duration(node.uptime_s)
 
 
-def _leads_since(node: NodeReport) -> str:
+def _primary_since(node: NodeReport) -> str:
     if node.leads_since_unix_ms is None:
         return "-"
     ago_s = max(clock.unix_ms() - node.leads_since_unix_ms, 0) / 1_000
@@ -97,7 +97,7 @@ LIMIT_COLUMNS = (
     Column("maxmemory", _limit, 4),
     Column("policy", lambda node: node.maxmemory_policy or "-", 6),
 )
-PAST_COLUMNS = (Column("leads since", _leads_since, 3),)
+FAILOVER_COLUMNS = (Column("leads since", _primary_since, 3),)
 USAGE_COLUMNS = (
     Column("cpu", _cpu, 7),
     Column("memory", _memory, 4),
@@ -105,12 +105,12 @@ USAGE_COLUMNS = (
     Column("uptime", _uptime, 8),
 )
 # The initial widths of `COLUMNS`, before roles and slots are known: the widest values of a new cluster.
-WIDTHS_FIRST = (5, 16, 11, 7, 8)
+INITIAL_WIDTHS = (5, 16, 11, 7, 8)
 
 
 def table_lines(nodes: Sequence[NodeReport], columns: Sequence[Column], *, width: int | None) -> list[str]:
-    """Format the header and rows as aligned lines, with the columns that `fitting` selects."""
-    chosen = fitting(columns, nodes, width=width)
+    """Format the header and rows as aligned lines, with the columns that `fit_columns` selects."""
+    chosen = fit_columns(columns, nodes, width=width)
     rows = [
         [column.title for column in chosen],
         *([column.cell(node) for column in chosen] for node in nodes),
@@ -119,7 +119,7 @@ def table_lines(nodes: Sequence[NodeReport], columns: Sequence[Column], *, width
     return [format_row(row, widths) for row in rows]
 
 
-def fitting(
+def fit_columns(
     columns: Sequence[Column], nodes: Sequence[NodeReport], *, width: int | None
 ) -> tuple[Column, ...]:
     """Select the columns that fit in `width` characters, always keeping the mandatory ones. None
@@ -128,12 +128,8 @@ def fitting(
     widths = {
         column: max(map(len, (column.title, *(column.cell(node) for node in nodes)))) for column in columns
     }
-    for column in sorted(columns, key=lambda column: -column.dispensability):
-        if (
-            width is None
-            or sum(widths.values()) + 2 * (len(widths) - 1) <= width
-            or not column.dispensability
-        ):
+    for column in sorted(columns, key=lambda column: -column.drop_priority):
+        if width is None or sum(widths.values()) + 2 * (len(widths) - 1) <= width or not column.drop_priority:
             break
         del widths[column]
     return tuple(widths)

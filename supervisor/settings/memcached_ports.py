@@ -6,10 +6,10 @@ from typing import Any, Self
 import attrs
 
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.memory import added_up, is_port, read_own, split_port
+from pycluster.supervisor.settings.memory import is_port, merge_repeated, parse_port_overrides, split_port
 
 OPTION = "--memcached-port"
-FORMS = (
+SYNTAX_HINT = (
     "expected PORT, PORT,maxmemory=2gb or PORT=PLAINPORT/DATABASE; PORT=0 closes one port, and 0 closes all"
 )
 
@@ -27,7 +27,7 @@ class MemcachedPort:
     database: int = 0
 
     @property
-    def is_own(self) -> bool:
+    def has_own_shard(self) -> bool:
         """True if the port has its own shard."""
         return self.port == self.plain_port
 
@@ -48,13 +48,13 @@ class MemcachedPort:
 
     def __str__(self) -> str:
         """Format the port in the syntax of `--memcached-port`."""
-        if self.is_own or self.is_closed:
-            return str(self.port) if self.is_own else f"{self.port}=0"
+        if self.has_own_shard or self.is_closed:
+            return str(self.port) if self.has_own_shard else f"{self.port}=0"
         return f"{self.port}={self.plain_port}/{self.database}"
 
 
 @attrs.frozen
-class GivenPorts:
+class MemcachedPortOptions:
     """The parsed `--memcached-port` options. Empty `ports` closes all memcached ports, and None leaves them
     unchanged.
     """
@@ -63,24 +63,24 @@ class GivenPorts:
     settings: Mapping[int, Mapping[str, str]] = attrs.field(factory=dict)
 
 
-def read_memcached_ports(words: Sequence[str]) -> GivenPorts:
+def parse_memcached_ports(values: Sequence[str]) -> MemcachedPortOptions:
     """Parse the `--memcached-port` values in order. Raises `InputError`."""
-    if not words:
-        return GivenPorts()
-    if "0" in words:
-        if len(words) > 1:
+    if not values:
+        return MemcachedPortOptions()
+    if "0" in values:
+        if len(values) > 1:
             raise InputError(
                 f"{OPTION} 0 closes all memcached ports, so it cannot be combined with other values"
             )
-        return GivenPorts(())
+        return MemcachedPortOptions(())
     ports: dict[int, MemcachedPort] = {}
-    own: dict[int, dict[str, str]] = {}
-    for text in words:
-        place, given = split_port(text)
-        each = _read(place)
+    overrides: dict[int, dict[str, str]] = {}
+    for text in values:
+        target, given = split_port(text)
+        each = _parse_port(target)
         if each is None or (given and each.is_closed):
-            raise InputError(f"{OPTION} {text!r}: {FORMS}")
-        if given and not each.is_own:
+            raise InputError(f"{OPTION} {text!r}: {SYNTAX_HINT}")
+        if given and not each.has_own_shard:
             raise InputError(
                 f"{OPTION} {text!r}: this port shares the data and memory of port "
                 f"{each.plain_port}; change the setting with --plain-port "
@@ -89,21 +89,21 @@ def read_memcached_ports(words: Sequence[str]) -> GivenPorts:
         if ports.setdefault(each.port, each) != each:
             raise InputError(f"{OPTION} {each.port} was given more than once with different targets")
         if given:
-            settings = read_own(f"{OPTION} {each.port}", given)
-            own[each.port] = added_up([*own.get(each.port, {}).items(), *settings.items()])
-    return GivenPorts(tuple(ports.values()), own)
+            settings = parse_port_overrides(f"{OPTION} {each.port}", given)
+            overrides[each.port] = merge_repeated([*overrides.get(each.port, {}).items(), *settings.items()])
+    return MemcachedPortOptions(tuple(ports.values()), overrides)
 
 
-def _read(text: str) -> MemcachedPort | None:
+def _parse_port(text: str) -> MemcachedPort | None:
     """Parse `PORT`, `PORT=PLAINPORT/DATABASE` or `PORT=0`. Return None if the text is invalid."""
-    port, is_door, place = text.partition("=")
-    if is_port(port) and place == "0":
+    port, has_target, target = text.partition("=")
+    if is_port(port) and target == "0":
         return MemcachedPort(port=int(port), plain_port=0)
-    plain_port, has_database, database = place.partition("/")
-    if not is_port(port) or (is_door and not is_port(plain_port)):
+    plain_port, has_database, database = target.partition("/")
+    if not is_port(port) or (has_target and not is_port(plain_port)):
         return None
     if has_database and not database.isdecimal():
         return None
     return MemcachedPort(
-        port=int(port), plain_port=int(plain_port if is_door else port), database=int(database or 0)
+        port=int(port), plain_port=int(plain_port if has_target else port), database=int(database or 0)
     )

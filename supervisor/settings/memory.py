@@ -8,8 +8,8 @@ from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.redis_conf import CUMULATIVE_SETTINGS
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.cgroups import memory_limit_bytes
-from pycluster.supervisor.settings.settings import check_settings, with_whole_sizes
-from pycluster.supervisor.wording import listed, suggest
+from pycluster.supervisor.settings.settings import check_settings, normalize_units
+from pycluster.supervisor.wording import join_with_and, suggest
 
 CACHE_POLICY = "allkeys-s3fifo"
 """The default eviction policy with `--cache`."""
@@ -20,7 +20,7 @@ BACKLOG_DEFAULT = "10mb"
 DATA_BYTES_MIN = 6 << 20
 """The minimum useful memory for data, in addition to the backlog."""
 SHARE_BYTES_MIN = (10 << 20) + DATA_BYTES_MIN
-OF_A_PORT = (
+PER_PORT_SETTINGS = (
     "maxmemory",
     "maxmemory-policy",
     "maxmemory-samples",
@@ -43,7 +43,7 @@ def memory_bytes(pid: int | None = None) -> int:
     return min(total, memory_limit_bytes(pid) or total)
 
 
-def size_of(maxmemory: str) -> int:
+def parse_size(maxmemory: str) -> int:
     """Convert a `maxmemory` value to bytes; 0 means no limit."""
     # Imported lazily to keep startup fast; most commands do not need it.
     from pycluster.node._engine import read_setting
@@ -58,7 +58,7 @@ def cache_bytes(cache: str, pid: int | None = None) -> int:
     """
     try:
         if cache and not cache.endswith("%"):
-            return size_of(with_whole_sizes({"maxmemory": cache})["maxmemory"])
+            return parse_size(normalize_units({"maxmemory": cache})["maxmemory"])
         percent = float(cache[:-1])
     except ValueError:
         percent = 0.0
@@ -67,38 +67,38 @@ def cache_bytes(cache: str, pid: int | None = None) -> int:
     return int(memory_bytes(pid) * percent / 100)
 
 
-def read_cache(text: str) -> str:
+def parse_cache(text: str) -> str:
     """Normalize a `--cache` value to units that older releases can parse, "0" for none. Raises
     `InputError`.
     """
-    return with_whole_sizes({"maxmemory": text})["maxmemory"] if cache_bytes(text) else "0"
+    return normalize_units({"maxmemory": text})["maxmemory"] if cache_bytes(text) else "0"
 
 
-def read_plain_ports(words: Sequence[str]) -> dict[int, dict[str, str]]:
+def parse_plain_ports(values: Sequence[str]) -> dict[int, dict[str, str]]:
     """Parse `--plain-port` values of the form `PORT[,NAME=VALUE...]` into overrides by port.
 
     An empty value removes an override. Raises `InputError`.
     """
     ports: dict[int, dict[str, str]] = {}
-    for text in words:
+    for text in values:
         port, given = split_port(text)
         if not is_port(port):
             raise InputError(
                 f"--plain-port {text!r}: expected PORT or PORT,maxmemory=2gb; PORT=0 closes the port"
             )
-        own = read_own(f"--plain-port {port}", given)
-        ports[int(port)] = added_up([*ports.get(int(port), {}).items(), *own.items()])
+        overrides = parse_port_overrides(f"--plain-port {port}", given)
+        ports[int(port)] = merge_repeated([*ports.get(int(port), {}).items(), *overrides.items()])
     return ports
 
 
-def split_closed(words: Sequence[str]) -> tuple[list[str], tuple[int, ...]]:
+def split_closed(values: Sequence[str]) -> tuple[list[str], tuple[int, ...]]:
     """Split `--plain-port` values into those that open a port, and the ports that `PORT=0` closes.
 
     Raises `InputError` if a port is in both groups.
     """
-    closed = {text: text.removesuffix("=0") for text in words if text.endswith("=0") and "," not in text}
+    closed = {text: text.removesuffix("=0") for text in values if text.endswith("=0") and "," not in text}
     ports = {text: int(port) for text, port in closed.items() if is_port(port)}
-    wanted = [text for text in words if text not in ports]
+    wanted = [text for text in values if text not in ports]
     if both := {split_port(text)[0] for text in wanted} & set(map(str, ports.values())):
         raise InputError(f"--plain-port {min(both)} cannot be both opened and closed")
     return wanted, tuple(ports.values())
@@ -108,10 +108,10 @@ def split_port(text: str) -> tuple[str, dict[str, str]]:
     """Split `PORT,NAME=VALUE...` into the port part and the settings."""
     port, *settings = _SETTING_START.split(text)
     parts = (each.partition("=") for each in settings)
-    return port, added_up((name.lower(), value) for name, _, value in parts)
+    return port, merge_repeated((name.lower(), value) for name, _, value in parts)
 
 
-def added_up(given: Iterable[tuple[str, str]]) -> dict[str, str]:
+def merge_repeated(given: Iterable[tuple[str, str]]) -> dict[str, str]:
     """Collect settings by name. The last value of a repeated setting wins, unless the setting is
     cumulative.
     """
@@ -127,15 +127,18 @@ def is_port(text: str) -> bool:
     return text.isdecimal() and 0 < int(text) <= PORT_MAX
 
 
-def read_own(option: str, settings: Mapping[str, str]) -> dict[str, str]:
+def parse_port_overrides(option: str, settings: Mapping[str, str]) -> dict[str, str]:
     """Validate and normalize a port's overrides. Raises `InputError` with a message that names `option`."""
     for name in settings:
-        if name not in OF_A_PORT:
-            meant = next((each for each in OF_A_PORT if each.endswith(f"-{name}")), name)
-            known = suggest(meant, OF_A_PORT) or f"; the per-port settings are {listed(OF_A_PORT)}"
-            raise InputError(f"{option}: {name} cannot be set per port{known}")
+        if name not in PER_PORT_SETTINGS:
+            candidate = next((each for each in PER_PORT_SETTINGS if each.endswith(f"-{name}")), name)
+            hint = (
+                suggest(candidate, PER_PORT_SETTINGS)
+                or f"; the per-port settings are {join_with_and(PER_PORT_SETTINGS)}"
+            )
+            raise InputError(f"{option}: {name} cannot be set per port{hint}")
     try:
-        given = with_whole_sizes(settings)
+        given = normalize_units(settings)
         check_settings({name: value for name, value in given.items() if value})
         check_node_limit(given.get("maxmemory") or "0")
     except InputError as exc:
@@ -145,7 +148,7 @@ def read_own(option: str, settings: Mapping[str, str]) -> dict[str, str]:
 
 def check_node_limit(maxmemory: str) -> None:
     """Raise InputError if a limit is below the minimum for a port or a share of `--cache`."""
-    if 0 < size_of(maxmemory) < SHARE_BYTES_MIN:
+    if 0 < parse_size(maxmemory) < SHARE_BYTES_MIN:
         unit = f"; add a unit, such as {maxmemory}mb" if maxmemory.isdecimal() else ""
         raise InputError(
             f"maxmemory {maxmemory} is too small, as a node needs at least {SHARE_BYTES_MIN >> 20}mb{unit}"
@@ -154,5 +157,5 @@ def check_node_limit(maxmemory: str) -> None:
 
 def backlog_bytes(configured_bytes: int, limit_bytes: int) -> int:
     """Return the size of the replication backlog that the engine uses under a memory limit."""
-    is_default = configured_bytes == size_of(BACKLOG_DEFAULT)
+    is_default = configured_bytes == parse_size(BACKLOG_DEFAULT)
     return min(configured_bytes, limit_bytes // (4 if is_default else 2))

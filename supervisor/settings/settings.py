@@ -7,8 +7,8 @@ from pycluster.runtime.redis_conf import split_args
 from pycluster.runtime.units import QUANTITY
 from pycluster.runtime.user_lines import USERS, each_line, user_line
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.users import lost_users
-from pycluster.supervisor.wording import few, suggest
+from pycluster.supervisor.settings.users import removed_users
+from pycluster.supervisor.wording import join_truncated, suggest
 
 # Redis's default: save after an hour with 1 change, five minutes with 100, or a minute with 10,000.
 SAVE_POINTS_DEFAULT = "3600 1 300 100 60 10000"
@@ -23,7 +23,7 @@ EXAMPLES = {
     "client-output-buffer-limit": '"replica 256mb 64mb 60"',
     "replicaof": '"HOST PORT"',
 }
-IN_PARTS = "client-output-buffer-limit"
+PARTIAL_SETTING = "client-output-buffer-limit"
 """The setting for which CONFIG SET only changes the client classes that the value names."""
 # Settings whose values are never shown.
 SECRETS = frozenset(
@@ -41,31 +41,31 @@ def saving_defaults(settings: Mapping[str, str]) -> dict[str, str]:
     return {"save": SAVE_POINTS_DEFAULT, STOP_WRITES: "no"}
 
 
-def with_whole_sizes(settings: Mapping[str, str]) -> dict[str, str]:
+def normalize_units(settings: Mapping[str, str]) -> dict[str, str]:
     """Convert sizes and durations to the engine's syntax, such as `1.5GiB` to `1536mb`; raises InputError."""
-    return {name: _whole(name, value) for name, value in settings.items()}
+    return {name: _normalize_value(name, value) for name, value in settings.items()}
 
 
-def with_other_parts(before: Mapping[str, str], given: Mapping[str, str]) -> dict[str, str]:
+def merge_partial_settings(before: Mapping[str, str], given: Mapping[str, str]) -> dict[str, str]:
     """Return `given` with a partial `client-output-buffer-limit` merged into the previous value."""
-    if not before.get(IN_PARTS) or not given.get(IN_PARTS):
+    if not before.get(PARTIAL_SETTING) or not given.get(PARTIAL_SETTING):
         return dict(given)
     from pycluster.node._engine import Engine, EngineError
 
-    engine = Engine(config={IN_PARTS: before[IN_PARTS]})
+    engine = Engine(config={PARTIAL_SETTING: before[PARTIAL_SETTING]})
     try:
-        old = engine.config_get(IN_PARTS)[IN_PARTS]
-        engine.config_set({IN_PARTS: given[IN_PARTS]})
-        new = engine.config_get(IN_PARTS)[IN_PARTS]
+        old = engine.config_get(PARTIAL_SETTING)[PARTIAL_SETTING]
+        engine.config_set({PARTIAL_SETTING: given[PARTIAL_SETTING]})
+        new = engine.config_get(PARTIAL_SETTING)[PARTIAL_SETTING]
     except EngineError:
         # Validation reports the invalid value later.
         return dict(given)
     finally:
         engine.close()
-    return {**given, IN_PARTS: before[IN_PARTS] if new == old else new}
+    return {**given, PARTIAL_SETTING: before[PARTIAL_SETTING] if new == old else new}
 
 
-def _whole(name: str, value: str) -> str:
+def _normalize_value(name: str, value: str) -> str:
     if QUANTITY.search(value) is None:
         return value
     # Imported lazily, because most commands do not need the engine.
@@ -113,8 +113,8 @@ def describe_changes(before: Mapping[str, str], after: Mapping[str, str]) -> lis
             continue
         if name in SECRETS:
             lines.append(f"{name} has changed")
-            if name == USERS and (lost := lost_users(before.get(name, ""), value)):
-                lines.append(f"deleted users: {few(lost)}")
+            if name == USERS and (deleted := removed_users(before.get(name, ""), value)):
+                lines.append(f"deleted users: {join_truncated(deleted)}")
         else:
             was = f" (was {before[name] or 'none'})" if name in before else ""
             lines.append(f"{name} is now {value or 'none'}{was}")
@@ -155,7 +155,7 @@ def check_settings(settings: Mapping[str, str]) -> None:
             raise InputError(f"--{name}{shown}: {str(exc).rpartition(' - ')[2]}{example}") from exc
 
 
-def check_together(settings: Mapping[str, str]) -> None:
+def check_combination(settings: Mapping[str, str]) -> None:
     """Raise `InputError` if a node cannot start with this combination of settings, even if each is valid
     alone.
     """

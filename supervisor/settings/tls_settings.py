@@ -14,7 +14,7 @@ FILES = (
     "tls-ca-cert-file",
     "tls-ca-cert-dir",
 )
-OF_ONE_HOST = (*FILES, "tls-key-file-pass", "tls-client-key-file-pass")
+PER_HOST_SETTINGS = (*FILES, "tls-key-file-pass", "tls-client-key-file-pass")
 """The per-host TLS settings; each host has its own certificate."""
 
 
@@ -45,8 +45,8 @@ def check_tls(
             "cluster accept TLS"
         )
     given = [name for name in FILES if settings.get(name)]
-    names_users = settings.get("tls-auth-clients-user", "off").lower() != "off"
-    if names_users and is_new and (not given or settings.get("tls-auth-clients") == "no"):
+    maps_users = settings.get("tls-auth-clients-user", "off").lower() != "off"
+    if maps_users and is_new and (not given or settings.get("tls-auth-clients") == "no"):
         raise InputError(
             "--tls-auth-clients-user requires client certificates; pass --tls-cert-file, and "
             "--tls-auth-clients yes or optional"
@@ -56,11 +56,11 @@ def check_tls(
     for name in ("tls-cert-file", "tls-key-file"):
         if name not in given:
             raise InputError(f"--{given[0]} requires --{name}")
-    knows_authorities = "tls-ca-cert-file" in given or "tls-ca-cert-dir" in given
-    has_secured_hosts = has_hosts and settings.get("tls-cluster", "yes") == "yes"
-    if has_secured_hosts and not knows_authorities:
+    has_ca = "tls-ca-cert-file" in given or "tls-ca-cert-dir" in given
+    uses_cluster_tls = has_hosts and settings.get("tls-cluster", "yes") == "yes"
+    if uses_cluster_tls and not has_ca:
         raise InputError("--tls-ca-cert-file is required, because hosts verify each other's certificates")
-    if not knows_authorities and settings.get("tls-auth-clients", "yes") != "no":
+    if not has_ca and settings.get("tls-auth-clients", "yes") != "no":
         raise InputError(
             "--tls-ca-cert-file is required to verify client certificates; to accept clients "
             "without one, pass --tls-auth-clients no"
@@ -71,10 +71,10 @@ def check_tls(
     from pycluster.runtime.certificates import CertificateError
 
     try:
-        warning, is_in_time = _look_at(settings, between_hosts=has_secured_hosts)
+        warning, is_valid = _inspect_certificate(settings, between_hosts=uses_cluster_tls)
     except CertificateError as exc:
         raise InputError(f"cannot enable TLS: {exc}") from exc
-    if is_new and not is_in_time:
+    if is_new and not is_valid:
         raise InputError(f"cannot enable TLS: {warning}")
     return [warning] if warning else []
 
@@ -89,7 +89,7 @@ def client_files(settings: Mapping[str, str]) -> dict[str, str] | None:
     return {name: path for name, path in files.items() if path}
 
 
-def notes_on_certificate(settings: Mapping[str, str], *, has_hosts: bool) -> list[str]:
+def certificate_warnings(settings: Mapping[str, str], *, has_hosts: bool) -> list[str]:
     """Return warnings for `status` and `doctor` if the certificate expires soon or is unusable."""
     if not settings.get("tls-cert-file"):
         return []
@@ -99,7 +99,7 @@ def notes_on_certificate(settings: Mapping[str, str], *, has_hosts: bool) -> lis
         return [str(exc)]
 
 
-def _look_at(settings: Mapping[str, str], *, between_hosts: bool) -> tuple[str, bool]:
+def _inspect_certificate(settings: Mapping[str, str], *, between_hosts: bool) -> tuple[str, bool]:
     """Return a warning about the certificate, and whether it is currently valid. Raises
     `CertificateError`.
     """

@@ -11,9 +11,9 @@ HINT = (
     "use '>PASSWORD' for a password, '~PATTERN' for keys, '&PATTERN' for channels, and +NAME or "
     "+@CATEGORY for commands"
 )
-_SIGNS = (">", "<", "#", "!", "~", "%", "&", "+", "-", "(")
+_RULE_PREFIXES = (">", "<", "#", "!", "~", "%", "&", "+", "-", "(")
 """The prefixes of rules that are not keywords."""
-_OPEN_SIGNS = ("~", "%", "&", "+", "-")
+_DISPLAYABLE_PREFIXES = ("~", "%", "&", "+", "-")
 """The prefixes of rules that are safe to display, because they cannot be a password."""
 
 
@@ -24,7 +24,7 @@ def split_user_args(args: Sequence[str]) -> list[str]:
     """
     *first, last = args
     # A password or a selector may contain spaces.
-    if len(args) > 2 or " " not in last.strip() or last.startswith(_SIGNS):
+    if len(args) > 2 or " " not in last.strip() or last.startswith(_RULE_PREFIXES):
         return [*args]
     try:
         return [*first, *split_args(last)]
@@ -32,23 +32,23 @@ def split_user_args(args: Sequence[str]) -> list[str]:
         raise InputError(str(exc)) from exc
 
 
-def changed_user(settings: Mapping[str, str], name: str, rules: Sequence[str]) -> str:
+def apply_user_rules(settings: Mapping[str, str], name: str, rules: Sequence[str]) -> str:
     """Return a user's ACL file line after applying `rules`. Raises `InputError` for an invalid rule."""
     if not name or any(each.isspace() or each == "\0" for each in name):
         raise InputError("Usernames can't contain spaces or null characters")
-    quoted, present = join_args([name]), each_line(settings.get(USERS, ""))
-    before = next((line for line in present if user_name(line) == quoted), quoted)
+    quoted, existing = join_args([name]), each_line(settings.get(USERS, ""))
+    before = next((line for line in existing if user_name(line) == quoted), quoted)
     if name == DEFAULT_USER and before == quoted:
         password = settings.get("requirepass", "")
         login = f">{password}" if password else "nopass"
         before = join_args([name, "on", login, "allkeys", "allchannels", "allcommands"])
-    after, problem = _applied(name, before, rules)
+    after, problem = _try_rules(name, before, rules)
     if problem:
-        raise InputError(_explained(name, before, rules, problem))
+        raise InputError(_explain_error(name, before, rules, problem))
     return next(line for line in each_line(after) if user_name(line) == quoted)
 
 
-def _applied(name: str, before: str, rules: Sequence[str]) -> tuple[str, str]:
+def _try_rules(name: str, before: str, rules: Sequence[str]) -> tuple[str, str]:
     """Apply the rules in a temporary engine. Return the resulting ACL lines and the error, if any."""
     from pycluster.node._engine import Engine, EngineError
 
@@ -61,14 +61,14 @@ def _applied(name: str, before: str, rules: Sequence[str]) -> tuple[str, str]:
     return users, ""
 
 
-def _explained(name: str, before: str, rules: Sequence[str], problem: str) -> str:
+def _explain_error(name: str, before: str, rules: Sequence[str], problem: str) -> str:
     """Build an error that identifies the invalid rule. A rule that might be a password without its `>` is not
     shown.
     """
-    if name.startswith(_SIGNS) or name in ("on", "off", "nopass", "reset"):
+    if name.startswith(_RULE_PREFIXES) or name in ("on", "off", "nopass", "reset"):
         return "give the user name first, then the rules: `acl set ada on '>PASSWORD' '~*' +@read`"
-    number = next(end for end in range(1, len(rules) + 1) if _applied(name, before, rules[:end])[1])
+    number = next(end for end in range(1, len(rules) + 1) if _try_rules(name, before, rules[:end])[1])
     rule = rules[number - 1]
-    shown = f" ({rule})" if rule.startswith(_OPEN_SIGNS) else ""
+    shown = f" ({rule})" if rule.startswith(_DISPLAYABLE_PREFIXES) else ""
     hint = f": {HINT}" if problem == "Syntax error" else ""
     return f"{name}: {problem} in rule {number}{shown}{hint}"

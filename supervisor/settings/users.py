@@ -28,9 +28,11 @@ def with_users(before: Mapping[str, str], up_options: Mapping[str, str]) -> dict
     if up_options.get(USERS):
         if before.get("aclfile"):
             up_options.setdefault("aclfile", "")
-        if kept := None if default_line(up_options) else default_line(before):
-            kept = kept if password is None else with_password(kept, password)
-            up_options[USERS] = add_user(kept, up_options[USERS])
+        if default_user_line := None if default_line(up_options) else default_line(before):
+            default_user_line = (
+                default_user_line if password is None else with_password(default_user_line, password)
+            )
+            up_options[USERS] = add_user(default_user_line, up_options[USERS])
     elif USERS not in up_options and password is not None and default_line(before) and before.get(USERS):
         up_options[USERS] = with_password(before[USERS], password)
     return up_options
@@ -57,7 +59,7 @@ def check_password(settings: Mapping[str, str], up_options: Mapping[str, str]) -
         )
 
 
-def lets_in(settings: Mapping[str, str], password: str) -> bool:
+def accepts_password(settings: Mapping[str, str], password: str) -> bool:
     """True if the default user's line has this password. An empty password matches `nopass`."""
     login = with_password(f"{DEFAULT_USER} ", password).rpartition(" ")[2]
     return login in default_line(settings).rpartition(" resetpass ")[2].split(" ")
@@ -69,7 +71,7 @@ def check_no_acl_file(settings: Mapping[str, str]) -> None:
         raise InputError(f"users are defined in {aclfile}; change them there and run `ACL LOAD` on the nodes")
 
 
-def lost_users(before: str, after: str) -> list[str]:
+def removed_users(before: str, after: str) -> list[str]:
     """Return the names of the users in `before` that are missing from `after`."""
     names = {user_name(line) for line in each_line(after)}
     return [name for line in each_line(before) if (name := user_name(line)) not in (*names, DEFAULT_USER)]

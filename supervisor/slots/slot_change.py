@@ -16,15 +16,15 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.look.shards import Shard, ask_shards, count_keys
-from pycluster.supervisor.look.slot_ranges import slot_text
+from pycluster.supervisor.look.shards import Shard, count_keys, query_shards
+from pycluster.supervisor.look.slot_ranges import format_slots
 from pycluster.supervisor.progress import make_progress
-from pycluster.supervisor.slots.kept_memory import need_of
-from pycluster.supervisor.slots.slot_costs import Memory, memory_of, shortages
+from pycluster.supervisor.slots.kept_memory import required_memory
+from pycluster.supervisor.slots.slot_costs import MemoryUsage, memory_excess, query_memory
 
 
 @attrs.define
-class SlotChange:
+class Resharding:
     """The shard layout and key counts at the start of a command, and the operations on a migration plan."""
 
     directory: ClusterDirectory
@@ -42,7 +42,7 @@ class SlotChange:
         """
         if not config.nodes:
             raise InputError("this host has no nodes: run the command on a host with nodes")
-        shards = ask_shards(config)
+        shards = query_shards(config)
         return cls(
             directory, shards, count_keys(shards), spec_fields_from_settings(config.settings)["ack_replicas"]
         )
@@ -61,15 +61,15 @@ class SlotChange:
         """The name of each shard's primary, by shard id."""
         return {shard.shard_id: shard.primary for shard in self.shards}
 
-    def lines(self, transfers: Sequence[Transfer]) -> list[str]:
+    def format_plan(self, transfers: Sequence[Transfer]) -> list[str]:
         """Format a plan as text, one line per transfer."""
         names = self.names
         return [
-            f"{names[each.source]} to {names[each.target]}: {slot_text(each.slots)}" for each in transfers
+            f"{names[each.source]} to {names[each.target]}: {format_slots(each.slots)}" for each in transfers
         ]
 
-    def to_plain(self, transfers: Sequence[Transfer], **more: Any) -> str:
-        """Format a plan as JSON, with the additional fields in `more`."""
+    def to_plain(self, transfers: Sequence[Transfer], **extra_fields: Any) -> str:
+        """Format a plan as JSON, with the additional fields in `extra_fields`."""
         names = self.names
         plan = [
             {
@@ -79,7 +79,7 @@ class SlotChange:
             }
             for each in transfers
         ]
-        return json.dumps({"transfers": plan, **more})
+        return json.dumps({"transfers": plan, **extra_fields})
 
     def check_replicas(self, transfers: Sequence[Transfer]) -> None:
         """Raise InputError if a target shard has too few replicas to acknowledge writes."""
@@ -93,72 +93,72 @@ class SlotChange:
                     f"{address}`"
                 )
 
-    def check_room(self, transfers: Sequence[Transfer]) -> None:
+    def check_memory(self, transfers: Sequence[Transfer]) -> None:
         """Raise `InputError` if a target would run out of memory, and warn about expected evictions."""
-        memory = {shard.shard_id: memory_of(shard) for shard in self.shards}
-        short = shortages(transfers, self.shards, memory, self.keys)
+        memory = {shard.shard_id: query_memory(shard) for shard in self.shards}
+        excess = memory_excess(transfers, self.shards, memory, self.keys)
         for shard in self.shards:
-            if shard.shard_id not in short:
+            if shard.shard_id not in excess:
                 continue
             if not memory[shard.shard_id].evicts:
-                size = _mib(short[shard.shard_id])
+                size = _mib(excess[shard.shard_id])
                 raise InputError(
                     f"{shard.primary} would exceed its maxmemory by {size}: raise the limit first"
                 )
             self._check_evictable(shard, transfers, memory)
-        for shard_id, above in short.items():
+        for shard_id, excess_bytes in excess.items():
             name = self.names[shard_id]
-            click.echo(f"{name} will evict about {_mib(above)} to stay within its maxmemory", err=True)
+            click.echo(f"{name} will evict about {_mib(excess_bytes)} to stay within its maxmemory", err=True)
 
     def _check_evictable(
-        self, shard: Shard, transfers: Sequence[Transfer], memory: Mapping[ShardId, Memory]
+        self, shard: Shard, transfers: Sequence[Transfer], memory: Mapping[ShardId, MemoryUsage]
     ) -> None:
         """Raise `InputError` if a shard would exceed its limit even after evicting all that it can."""
-        from pycluster.supervisor.slots.slot_moves import portions
+        from pycluster.supervisor.slots.slot_moves import split_into_batches
 
-        need = need_of(shard, portions(transfers), self.shards, memory, self.keys)
-        if need.total > (limit := memory[shard.shard_id].limit):
+        required = required_memory(shard, split_into_batches(transfers), self.shards, memory, self.keys)
+        if required.total > (limit := memory[shard.shard_id].limit):
             raise InputError(
                 f"{shard.primary} cannot evict enough to stay within its maxmemory of "
-                f"{_mib(limit)}: it needs about {_mib(need.kept)} for non-evictable keys, "
-                f"{_mib(need.arriving)} for keys being imported and {_mib(need.backlog)} for the "
+                f"{_mib(limit)}: it needs about {_mib(required.unevictable)} for non-evictable keys, "
+                f"{_mib(required.importing)} for keys being imported and {_mib(required.backlog)} for the "
                 "replication backlog; raise the limit or move fewer slots"
             )
 
-    def carry_out(self, transfers: Sequence[Transfer], *, again: str) -> int:
+    def execute(self, transfers: Sequence[Transfer], *, resume_command: str) -> int:
         """Migrate the slots and return how many have moved. Blocks.
 
         Ctrl-C exits the command.
 
         Args:
             transfers: The plan.
-            again: The command that resumes an incomplete migration.
+            resume_command: The command that resumes an incomplete migration.
 
         Raises:
             InputError: a target has too little memory or too few replicas.
             SupervisorError: some slots did not move.
         """
-        from pycluster.supervisor.slots.slot_moves import move
+        from pycluster.supervisor.slots.slot_moves import migrate
 
         self.check_replicas(transfers)
-        self.check_room(transfers)
+        self.check_memory(transfers)
         with make_progress("moving") as progress:
-            outcome = move(self.directory.bus_socket, transfers, progress, self.names)
+            outcome = migrate(self.directory.bus_socket, transfers, progress, self.names)
         done = f"moved {outcome.moved_count} of {outcome.total_count} slots"
-        if outcome.is_stopped:
-            click.echo(f"cancelled: {done}; resume with `{again}`", err=True)
+        if outcome.is_cancelled:
+            click.echo(f"cancelled: {done}; resume with `{resume_command}`", err=True)
             raise click.exceptions.Exit(STATUS_INTERRUPTED)
         if outcome.problem:
-            raise SupervisorError(f"{done}: {outcome.problem}; resume with `{again}`")
+            raise SupervisorError(f"{done}: {outcome.problem}; resume with `{resume_command}`")
         return outcome.moved_count
 
 
-def open_change(path: Path) -> tuple[SlotChange, ClusterConfig]:
+def open_resharding(path: Path) -> tuple[Resharding, ClusterConfig]:
     """Open the running cluster in `path` and query its shards. Raise `InputError` or `SupervisorError` on
     failure.
     """
     directory, config = open_running_cluster(path)
-    return SlotChange.begin(directory, config), config
+    return Resharding.begin(directory, config), config
 
 
 def _mib(count: int) -> str:

@@ -10,12 +10,12 @@ from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange
 from pycluster.cluster.view import ShardId
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look.shards import Shard, ask_primary
+from pycluster.supervisor.look.shards import Shard, query_primary
 from pycluster.supervisor.report.node_replies import info_fields
 
-MEASURED_S = 2.0
+MEASUREMENT_S = 2.0
 """The duration of the load measurement."""
-IDLE_PART = 0.01
+IDLE_CPU_FRACTION = 0.01
 """Below this average fraction of a core, the nodes are idle and their load cannot be measured."""
 
 
@@ -31,11 +31,11 @@ def costs_of_load(shards: Sequence[Shard], keys: Sequence[int]) -> list[int]:
         InputError: the cluster is idle.
         SupervisorError: a primary does not respond.
     """
-    before = [_processor_s(shard) for shard in shards]
-    time.sleep(MEASURED_S)
+    before = [_cpu_seconds(shard) for shard in shards]
+    time.sleep(MEASUREMENT_S)
     # The counter restarts from zero if the process restarts during the measurement.
-    used_s = [max(_processor_s(shard) - begun, 0.0) for shard, begun in zip(shards, before, strict=True)]
-    if sum(used_s) < IDLE_PART * MEASURED_S * len(shards):
+    used_s = [max(_cpu_seconds(shard) - initial, 0.0) for shard, initial in zip(shards, before, strict=True)]
+    if sum(used_s) < IDLE_CPU_FRACTION * MEASUREMENT_S * len(shards):
         raise InputError("cannot balance by load because the cluster is idle: use --by keys or --by slots")
     costs = [0] * SLOT_COUNT
     for shard, load_s in zip(shards, used_s, strict=True):
@@ -45,13 +45,13 @@ def costs_of_load(shards: Sequence[Shard], keys: Sequence[int]) -> list[int]:
     return costs
 
 
-def _processor_s(shard: Shard) -> float:
+def _cpu_seconds(shard: Shard) -> float:
     fields = _info(shard, "cpu")
     return float(fields["used_cpu_user"]) + float(fields["used_cpu_sys"])
 
 
 @attrs.frozen(kw_only=True)
-class Memory:
+class MemoryUsage:
     """A primary's memory usage in bytes. `limit` is 0 if there is none.
 
     `backlog` is the current size of the replication backlog, which writes grow up to `backlog_max`.
@@ -66,10 +66,10 @@ class Memory:
     backlog_max: int = 0
 
 
-def memory_of(shard: Shard) -> Memory:
+def query_memory(shard: Shard) -> MemoryUsage:
     """Query the memory usage of a shard's primary. Blocks; raises `SupervisorError` on failure."""
     fields = _info(shard, "memory", "replication")
-    return Memory(
+    return MemoryUsage(
         used=int(fields["used_memory"]),
         data=int(fields["used_memory_dataset"]),
         limit=int(fields["maxmemory"]),
@@ -80,10 +80,10 @@ def memory_of(shard: Shard) -> Memory:
     )
 
 
-def shortages(
+def memory_excess(
     transfers: Sequence[Transfer],
     shards: Sequence[Shard],
-    memory: Mapping[ShardId, Memory],
+    memory: Mapping[ShardId, MemoryUsage],
     keys: Sequence[int],
 ) -> dict[ShardId, int]:
     """Estimate by how many bytes each shard would exceed its memory limit, from the average key size of each
@@ -97,13 +97,13 @@ def shortages(
         size = round(sizes[transfer.source] * key_count(transfer.slots, keys))
         gained[transfer.target] += size
         gained[transfer.source] -= size
-    above = {
+    excess = {
         # Imported data is replicated, so it also fills the backlog.
         shard_id: each.used + size + min(size, max(each.backlog_max - each.backlog, 0)) - each.limit
         for shard_id, size in gained.items()
         if size > 0 and (each := memory[shard_id]).limit
     }
-    return {shard_id: size for shard_id, size in above.items() if size > 0}
+    return {shard_id: size for shard_id, size in excess.items() if size > 0}
 
 
 def key_count(slots: Sequence[SlotRange], keys: Sequence[int]) -> int:
@@ -112,5 +112,5 @@ def key_count(slots: Sequence[SlotRange], keys: Sequence[int]) -> int:
 
 
 def _info(shard: Shard, *sections: str) -> dict[str, str]:
-    [info] = ask_primary(shard, [("INFO", *sections)])
+    [info] = query_primary(shard, [("INFO", *sections)])
     return info_fields(str(info))

@@ -20,7 +20,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.links import control
 from pycluster.supervisor.plan.ports import free_port_range
-from pycluster.supervisor.processes.tied import last_complaint, start_tied
+from pycluster.supervisor.processes.tied import last_error_line, start_with_lifeline
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
 from pycluster.supervisor.testing.port_retries import PortRetries
 
@@ -83,12 +83,12 @@ class LocalCluster:
         """The cluster directory. Raises `SupervisorError` if a temporary directory has not been created
         yet.
         """
-        return self._opened().path
+        return self._require_directory().path
 
     @property
     def addresses(self) -> list[tuple[str, int]]:
         """The host and port of every node that is visible to cluster clients."""
-        return [(node.host, node.port) for node in self._started().nodes if not node.plain_port]
+        return [(node.host, node.port) for node in self._require_started().nodes if not node.plain_port]
 
     @property
     def address(self) -> tuple[str, int]:
@@ -99,7 +99,7 @@ class LocalCluster:
     def url(self) -> str:
         """The first node's URL: `redis://HOST:PORT`, or `rediss://` if a certificate is configured."""
         host, port = self.address
-        scheme = "rediss" if self._speaks_tls else "redis"
+        scheme = "rediss" if self._uses_tls else "redis"
         return f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"
 
     @property
@@ -108,23 +108,23 @@ class LocalCluster:
 
         Raises `SupervisorError` if the cluster has no plain port.
         """
-        report = self._started()
+        report = self._require_started()
         if not report.redis_ports:
             raise SupervisorError("this cluster has no plain port: pass plain_port=0 to create one")
-        return plain_url(report.host, report.redis_ports[0], tls=self._speaks_tls)
+        return plain_url(report.host, report.redis_ports[0], tls=self._uses_tls)
 
     @property
     def memcached_address(self) -> tuple[str, int]:
         """The host and port for memcached clients. Raises `SupervisorError` if the cluster has no memcached
         port.
         """
-        report = self._started()
+        report = self._require_started()
         if not report.memcached_ports:
             raise SupervisorError("this cluster has no memcached port: pass memcached_port=0 to create one")
         return report.host, report.memcached_ports[0].port
 
     @property
-    def _speaks_tls(self) -> bool:
+    def _uses_tls(self) -> bool:
         return "tls-cert-file" in self._settings
 
     def start(self) -> Self:
@@ -134,7 +134,7 @@ class LocalCluster:
         if self._directory is None:
             self._directory = _temporary_directory()
         try:
-            self._start_on_some_port()
+            self._start_with_port_retries()
         except BaseException:
             self.stop()
             raise
@@ -152,7 +152,7 @@ class LocalCluster:
             except subprocess.TimeoutExpired:
                 # The supervisor may be waiting for a save. If it is hung, it is killed and its nodes are
                 # stopped directly.
-                _stop_slowly(self._opened())
+                _stop_like_down(self._require_directory())
                 self._supervisor.kill()
                 self._supervisor.communicate()
             self._supervisor = None
@@ -164,8 +164,8 @@ class LocalCluster:
         """Return the current roles, slots, pids and resource usage of the nodes. Raise `SupervisorError` on
         failure.
         """
-        self._started()
-        return control.request_report(self._opened().control_socket)
+        self._require_started()
+        return control.request_report(self._require_directory().control_socket)
 
     def kill(self, node: int | str) -> int:
         """Simulate a crash by sending SIGKILL to a node. The supervisor restarts it.
@@ -191,13 +191,13 @@ class LocalCluster:
         failure.
         """
         request = {"t": "Wait", "without_pids": self._killed_pids}
-        control.request(self._opened().control_socket, request)
+        control.request(self._require_directory().control_socket, request)
         self._killed_pids.clear()
 
     def restart(self, node: int | str) -> None:
         """Restart a node gracefully and wait until it is serving. Raise `InputError` for an unknown node."""
         target = self._find(node)
-        control.request(self._opened().control_socket, {"t": "Restart", "node": target.node_id})
+        control.request(self._require_directory().control_socket, {"t": "Restart", "node": target.node_id})
 
     def __enter__(self) -> Self:
         return self.start()
@@ -217,7 +217,7 @@ class LocalCluster:
         with anyio.CancelScope(shield=True):
             await anyio.to_thread.run_sync(self.stop)
 
-    def _start_on_some_port(self) -> None:
+    def _start_with_port_retries(self) -> None:
         retries = PortRetries(is_port_fixed=bool(self._port))
         while True:
             try:
@@ -230,16 +230,23 @@ class LocalCluster:
                 has_exited = self._supervisor is None
                 if not (has_exited and self._is_temporary and retries.allow(exc)):
                     raise
-                shutil.rmtree(self._opened().path, ignore_errors=True)
+                shutil.rmtree(self._require_directory().path, ignore_errors=True)
                 self._directory = _temporary_directory()
             else:
                 return
 
     def _launch(self, port: int) -> ClusterReport:
-        settings = {**({"save": ""} if self._opened().load() is None else {}), **self._settings}
-        self._supervisor, self._lifeline = start_tied(
+        settings = {**({"save": ""} if self._require_directory().load() is None else {}), **self._settings}
+        self._supervisor, self._lifeline = start_with_lifeline(
             lambda lifeline: [
-                *("pycluster.supervisor", "up", "--dir", str(self._opened().path), "--lifeline", lifeline),
+                *(
+                    "pycluster.supervisor",
+                    "up",
+                    "--dir",
+                    str(self._require_directory().path),
+                    "--lifeline",
+                    lifeline,
+                ),
                 *("--nodes", str(self._nodes), "--replicas", str(self._replicas), "--port", str(port)),
                 *_port_args("--plain-port", self._plain_port),
                 *_port_args("--memcached-port", self._memcached_port),
@@ -273,7 +280,7 @@ class LocalCluster:
 
     def _raise_failure(self) -> NoReturn:
         assert self._supervisor is not None
-        message = last_complaint(self._supervisor)
+        message = last_error_line(self._supervisor)
         status = self._supervisor.returncode
         self._supervisor = None
         message = message or f"the supervisor exited with status {status}"
@@ -288,12 +295,12 @@ class LocalCluster:
                 return each
         raise InputError(f"unknown node {node!r}; the nodes are {', '.join(each.name for each in nodes)}")
 
-    def _opened(self) -> ClusterDirectory:
+    def _require_directory(self) -> ClusterDirectory:
         if self._directory is None:
             raise SupervisorError("the cluster has not been started")
         return self._directory
 
-    def _started(self) -> ClusterReport:
+    def _require_started(self) -> ClusterReport:
         if self._report is None:
             raise SupervisorError("the cluster has not been started")
         return self._report
@@ -303,7 +310,7 @@ def _port_args(option: str, port: int | None) -> tuple[str, ...]:
     return () if port is None else (option, str(port or free_port_range(1)))
 
 
-def _stop_slowly(directory: ClusterDirectory) -> None:
+def _stop_like_down(directory: ClusterDirectory) -> None:
     from pycluster.supervisor.commands.down import stop_cluster
 
     config = directory.load()

@@ -12,7 +12,7 @@ from typing import Self
 from urllib.parse import quote
 
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
-from pycluster.supervisor.processes.tied import start_tied
+from pycluster.supervisor.processes.tied import start_with_lifeline
 from pycluster.supervisor.testing.port_retries import PortRetries
 
 HOST = "127.0.0.1"
@@ -37,7 +37,7 @@ class LocalServer:
     """
 
     def __init__(self, *, port: int = 0, settings: Mapping[str, str] | None = None) -> None:
-        self._wanted_port = port
+        self._requested_port = port
         self._port = 0
         self._settings = {"save": "", **(settings or {})}
         self._directory: Path | None = None
@@ -47,25 +47,25 @@ class LocalServer:
     @property
     def address(self) -> tuple[str, int]:
         """The server's host and port."""
-        self._started()
+        self._require_started()
         return HOST, self._port
 
     @property
     def url(self) -> str:
         """The server's URL, `redis://HOST:PORT`, including the password if one is set."""
         host, port = self.address
-        return f"redis://{self._login()}{host}:{port}"
+        return f"redis://{self._url_credentials()}{host}:{port}"
 
     @property
     def unix_socket(self) -> Path:
         """The path of the server's Unix socket."""
-        return self._started() / "redis.sock"
+        return self._require_started() / "redis.sock"
 
     def start(self) -> Self:
         """Start the server and wait until it accepts connections. Does nothing if it is already running."""
-        retries = PortRetries(is_port_fixed=bool(self._wanted_port))
+        retries = PortRetries(is_port_fixed=bool(self._requested_port))
         while self._process is None:
-            self._port = self._wanted_port or _free_port()
+            self._port = self._requested_port or _free_port()
             try:
                 self._launch()
             except InputError as exc:
@@ -101,7 +101,7 @@ class LocalServer:
             connection.connect(str(self.unix_socket))
             password = self._settings.get("requirepass")
             for command in [*([["AUTH", password]] if password else []), ["FLUSHALL"]]:
-                if not _is_done(connection, command):
+                if not _execute_ok(connection, command):
                     raise SupervisorError(f"the server on port {self._port} rejected {command[0]}")
 
     def __enter__(self) -> Self:
@@ -120,27 +120,27 @@ class LocalServer:
             "dir": str(self._directory),
             "unixsocket": str(self._directory / "redis.sock"),
         }
-        self._process, self._lifeline = start_tied(
+        self._process, self._lifeline = start_with_lifeline(
             lambda lifeline: ["pycluster.server.companion", lifeline],
             {**self._settings, **own},
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
         )
         assert self._process.stdout is not None
-        said = []
+        output = []
         for line in self._process.stdout:
             if READY in line:
                 return
-            said.append(line)
-        raise (InputError if said else StartError)(
-            "".join(said).strip() or "the server exited during startup"
+            output.append(line)
+        raise (InputError if output else StartError)(
+            "".join(output).strip() or "the server exited during startup"
         )
 
-    def _login(self) -> str:
+    def _url_credentials(self) -> str:
         password = self._settings.get("requirepass")
         return f":{quote(password, safe='')}@" if password else ""
 
-    def _started(self) -> Path:
+    def _require_started(self) -> Path:
         if self._directory is None or self._process is None:
             raise SupervisorError("the server has not been started")
         return self._directory
@@ -153,7 +153,7 @@ def _free_port() -> int:
         return port
 
 
-def _is_done(connection: socket.socket, args: list[str]) -> bool:
+def _execute_ok(connection: socket.socket, args: list[str]) -> bool:
     encoded = [arg.encode() for arg in args]
     parts = [b"*%d\r\n" % len(encoded), *(b"$%d\r\n%b\r\n" % (len(arg), arg) for arg in encoded)]
     connection.sendall(b"".join(parts))

@@ -6,30 +6,30 @@ import attrs
 
 
 @attrs.frozen(kw_only=True)
-class Audience:
+class DisplayOptions:
     """The details that `up` displays to the user.
 
     Attributes:
         started_ms: When the command started (monotonic clock), for reporting the startup time.
-        look: The command that shows the cluster's status.
-        stop: The command that stops the cluster.
+        status_command: The command that shows the cluster's status.
+        stop_command: The command that stops the cluster.
         console: The URL of the web console; empty if it is disabled.
         needs_password: Whether clients need a password.
         tls_files: The files that clients need for TLS (`client_files`); None without TLS.
         metrics_port: The port of `/metrics`; 0 if it is disabled.
         maxclients: The number of clients that each node should accept; 0 skips the check.
         origin: Whether the cluster was created or loaded, and where; empty to omit the line.
-        stays: Whether `up` stays in the foreground once all nodes serve. Otherwise later output is dropped,
+        is_foreground: Whether `up` stays in the foreground once all nodes serve. Otherwise later output is dropped,
             because it would go to the log, which already has it.
     """
 
     started_ms: int
-    look: str
-    stop: str
+    status_command: str
+    stop_command: str
     console: str = ""
     needs_password: bool = False
     tls_files: Mapping[str, str] | None = None
     metrics_port: int = 0
     maxclients: int = 0
     origin: str = ""
-    stays: bool
+    is_foreground: bool

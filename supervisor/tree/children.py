@@ -30,12 +30,12 @@ class Child:
 
     Attributes:
         plan: The node's configuration; None for the bus.
-        trouble: A diagnosis of the last crash, for the user.
-        leaves_dump: Whether the snapshot saved on exit is meant only for the next start.
-        filled: Set once the first process has been started or adopted.
-        ended: Set when the process has exited and its exit status has been collected, if it is available.
-        left: Set when the node has left the cluster. It is not restarted afterwards.
-        serves: Set while the process is serving, and replaced by a new event when it exits.
+        crash_reason: A diagnosis of the last crash, for the user.
+        has_restart_snapshot: Whether the snapshot saved on exit is meant only for the next start.
+        spawned: Set once the first process has been started or adopted.
+        exited: Set when the process has exited and its exit status has been collected, if it is available.
+        removed: Set when the node has left the cluster. It is not restarted afterwards.
+        serving: Set while the process is serving, and replaced by a new event when it exits.
     """
 
     name: str
@@ -47,17 +47,17 @@ class Child:
     restarts: int = 0
     exit_status: int | None = None
     problem: str = ""
-    trouble: str = ""
+    crash_reason: str = ""
     backoff: Backoff = attrs.field(factory=Backoff)
-    restart_wanted: bool = False
-    leaves_dump: bool = False
+    restart_requested: bool = False
+    has_restart_snapshot: bool = False
     node_reply: NodeReply | None = None
     is_loading: bool = False
     usage: Usage | None = None
-    filled: trio.Event = attrs.field(factory=trio.Event)
-    ended: trio.Event = attrs.field(factory=trio.Event)
-    left: trio.Event = attrs.field(factory=trio.Event)
-    serves: trio.Event = attrs.field(factory=trio.Event)
+    spawned: trio.Event = attrs.field(factory=trio.Event)
+    exited: trio.Event = attrs.field(factory=trio.Event)
+    removed: trio.Event = attrs.field(factory=trio.Event)
+    serving: trio.Event = attrs.field(factory=trio.Event)
 
     @property
     def served_ms(self) -> int:
@@ -65,7 +65,7 @@ class Child:
         return 0 if self.serving_since_ms is None else clock.monotonic_ms() - self.serving_since_ms
 
 
-class Happening(enum.Enum):
+class ChildEvent(enum.Enum):
     """A lifecycle event of a child."""
 
     STARTED = enum.auto()
@@ -77,4 +77,4 @@ class Happening(enum.Enum):
     LEFT = enum.auto()
 
 
-Listener = Callable[[Child, Happening], None]
+Listener = Callable[[Child, ChildEvent], None]

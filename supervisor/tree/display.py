@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING
 
 from pycluster.runtime import clock
 from pycluster.supervisor.processes.process import describe_status
-from pycluster.supervisor.report.connecting import Credentials, how_to_connect
+from pycluster.supervisor.report.connecting import Credentials, connection_instructions
 from pycluster.supervisor.report.limits import NodeLimit, describe_limits
 from pycluster.supervisor.report.report import SERVING, ClusterReport
-from pycluster.supervisor.report.table import COLUMNS, WIDTHS_FIRST, fitting, format_row
-from pycluster.supervisor.tree.audience import Audience
+from pycluster.supervisor.report.table import COLUMNS, INITIAL_WIDTHS, fit_columns, format_row
+from pycluster.supervisor.tree.audience import DisplayOptions
 
 if TYPE_CHECKING:
     from rich.table import Table
 
-    from pycluster.supervisor.tree.children import Child, Happening
+    from pycluster.supervisor.tree.children import Child, ChildEvent
 
 STATE_STYLES = {SERVING: "green", "starting": "yellow", "loading": "yellow", "restarting": "yellow"}
 
@@ -28,107 +28,116 @@ STATE_STYLES = {SERVING: "green", "starting": "yellow", "loading": "yellow", "re
 class Display(ABC):
     """Displays the progress of one supervisor run. Create it with `make_display`."""
 
-    def __init__(self, audience: Audience) -> None:
-        self._audience = audience
+    def __init__(self, options: DisplayOptions) -> None:
+        self._options = options
         self._is_ready = False
 
-    def happened(self, child: "Child", happening: "Happening", report: ClusterReport) -> None:
+    def show_event(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None:
         """Display a child's lifecycle event. `report` is the current cluster state."""
-        if child.plan is None and happening.name == "SERVING" and not child.restarts:
+        if child.plan is None and event.name == "SERVING" and not child.restarts:
             # Clients do not need the bus, so only its restarts are shown, not its first start.
             return
         if self._is_ready:
-            self._say_later(f"{_wall_time()}  {describe(child, happening)}")
+            self._print_if_watched(f"{_wall_time()}  {describe(child, event)}")
         else:
-            self._progress(child, happening, report)
+            self._progress(child, event, report)
 
     def ready(
-        self, report: ClusterReport, *, problem: str = "", awaited: str = "", unwritten: Sequence[str] = ()
+        self,
+        report: ClusterReport,
+        *,
+        problem: str = "",
+        awaited_hosts: str = "",
+        unwritten: Sequence[str] = (),
     ) -> None:
         """Show the final table and the connection instructions once startup is complete.
 
-        `problem` explains why some nodes are not serving. `awaited` names the other hosts that all nodes are
+        `problem` explains why some nodes are not serving. `awaited_hosts` names the other hosts that all nodes are
         waiting for. `unwritten` lists the nodes that failed to write a newly required persistence file.
         """
         self._finish_table(report)
         self._is_ready = True
-        took_s = (clock.monotonic_ms() - self._audience.started_ms) / 1000
+        took_s = (clock.monotonic_ms() - self._options.started_ms) / 1000
         if report.nodes:
             serving = sum(node.state == SERVING for node in report.nodes) if problem else len(report.nodes)
             count = "1 node is serving" if serving == 1 else f"{serving} nodes are serving"
             needed = Credentials(
-                needs_password=self._audience.needs_password,
-                tls_files=self._audience.tls_files,
-                metrics_port=self._audience.metrics_port,
+                needs_password=self._options.needs_password,
+                tls_files=self._options.tls_files,
+                metrics_port=self._options.metrics_port,
             )
-            connect = how_to_connect(report, needed)
-            without = f", and all data is available without the remaining nodes\n{problem}" if problem else ""
-            state = f"{count} after {took_s:.2f} s{without}"
-            if awaited:
-                state = f"this host is up and will serve once the other hosts are reachable\n{awaited}"
-            origin = [f"cluster   {self._audience.origin}"] if self._audience.origin else []
+            connect = connection_instructions(report, needed)
+            degraded_note = (
+                f", and all data is available without the remaining nodes\n{problem}" if problem else ""
+            )
+            state = f"{count} after {took_s:.2f} s{degraded_note}"
+            if awaited_hosts:
+                state = f"this host is up and will serve once the other hosts are reachable\n{awaited_hosts}"
+            origin = [f"cluster   {self._options.origin}"] if self._options.origin else []
             limits = (
                 NodeLimit(node.name, node.plain_port, node.maxmemory_bytes, node.maxmemory_policy)
                 for node in report.nodes
             )
             summary = [*origin, *describe_limits(limits, report.memcached_ports), connect]
-            self._say("\n".join(["", state, "", *summary]))
+            self._print("\n".join(["", state, "", *summary]))
         else:
-            self._say("this host has no nodes; it only acts as a voter when needed\n")
-        keys = ", or Ctrl-C" if self._audience.stays else ""
-        console = f"          {self._audience.console}\n" if self._audience.console else ""
-        self._say(f"status    {self._audience.look}\n{console}stop      {self._audience.stop}{keys}")
+            self._print("this host has no nodes; it only acts as a voter when needed\n")
+        ctrl_c_hint = ", or Ctrl-C" if self._options.is_foreground else ""
+        console = f"          {self._options.console}\n" if self._options.console else ""
+        self._print(
+            f"status    {self._options.status_command}\n{console}stop      {self._options.stop_command}{ctrl_c_hint}"
+        )
         for line in unwritten:
-            self._say(line)
-        wanted = self._audience.maxclients
+            self._print(line)
+        wanted = self._options.maxclients
         clients = min((node.maxclients for node in report.nodes if node.maxclients), default=wanted)
         if clients < wanted:
-            self._say(f"\nthe open file limit restricts a node to {clients} clients instead of {wanted}")
-            self._say("(raise it with ulimit -n before the next start)")
+            self._print(f"\nthe open file limit restricts a node to {clients} clients instead of {wanted}")
+            self._print("(raise it with ulimit -n before the next start)")
 
     def stopping(self, *, saves: bool, notes: Sequence[str] = ()) -> None:
         """Announce the shutdown. With `saves`, the nodes write their data to disk first."""
-        how = "; nodes are saving their data (press Ctrl-C again to kill them)" if saves else ""
+        detail = "; nodes are saving their data (press Ctrl-C again to kill them)" if saves else ""
         self.close()
-        self._say_later(f"stopping{how}")
+        self._print_if_watched(f"stopping{detail}")
         for note in notes:
-            self._say_later(note)
+            self._print_if_watched(note)
 
     def stopped(self) -> None:
         """Announce that all processes have exited."""
-        self._say_later("stopped")
+        self._print_if_watched("stopped")
 
     def close(self) -> None:  # noqa: B027 - only the live display needs cleanup
         """Restore the terminal. Idempotent."""
 
     @abstractmethod
-    def _progress(self, child: "Child", happening: "Happening", report: ClusterReport) -> None: ...
+    def _progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None: ...
 
     @abstractmethod
     def _finish_table(self, report: ClusterReport) -> None: ...
 
-    def _say(self, text: str) -> None:
+    def _print(self, text: str) -> None:
         print(text, flush=True)
 
-    def _say_later(self, text: str) -> None:
-        if self._audience.stays or not self._is_ready:
-            self._say(text)
+    def _print_if_watched(self, text: str) -> None:
+        if self._options.is_foreground or not self._is_ready:
+            self._print(text)
 
 
 class PlainDisplay(Display):
     """Prints one line per node once it serves, for pipes and log files."""
 
-    def __init__(self, audience: Audience) -> None:
-        super().__init__(audience)
+    def __init__(self, options: DisplayOptions) -> None:
+        super().__init__(options)
         self._shown: set[str] = set()
-        self._widths: Sequence[int] = WIDTHS_FIRST
+        self._widths: Sequence[int] = INITIAL_WIDTHS
 
-    def _progress(self, child: "Child", happening: "Happening", report: ClusterReport) -> None:
+    def _progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None:
         if child.plan is None:
             return
-        if happening.name in ("EXITED", "FAILED", "LOADING"):
-            self._say(describe(child, happening))
-        elif happening.name == "SERVING" and child.name not in self._shown:
+        if event.name in ("EXITED", "FAILED", "LOADING"):
+            self._print(describe(child, event))
+        elif event.name == "SERVING" and child.name not in self._shown:
             node = next(node for node in report.nodes if node.name == child.name)
             # Remote primaries have longer names, and migrated slots form several ranges. Both are usually
             # known by the time the first node serves.
@@ -137,9 +146,9 @@ class PlainDisplay(Display):
                 for width, column in zip(self._widths, COLUMNS, strict=True)
             ]
             if not self._shown:
-                self._say(format_row([column.title for column in COLUMNS], self._widths))
+                self._print(format_row([column.title for column in COLUMNS], self._widths))
             self._shown.add(child.name)
-            self._say(format_row([column.cell(node) for column in COLUMNS], self._widths))
+            self._print(format_row([column.cell(node) for column in COLUMNS], self._widths))
 
     def _finish_table(self, report: ClusterReport) -> None:
         pass
@@ -148,8 +157,8 @@ class PlainDisplay(Display):
 class LiveDisplay(Display):
     """Redraws a table in place, for terminals."""
 
-    def __init__(self, audience: Audience) -> None:
-        super().__init__(audience)
+    def __init__(self, options: DisplayOptions) -> None:
+        super().__init__(options)
         from rich.live import Live
 
         from pycluster.supervisor.terminal import Terminal
@@ -161,7 +170,7 @@ class LiveDisplay(Display):
     def close(self) -> None:
         self._live.stop()
 
-    def _progress(self, child: "Child", happening: "Happening", report: ClusterReport) -> None:
+    def _progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None:
         self._live.update(rich_table(report, width=self._live.console.width), refresh=True)
 
     def _finish_table(self, report: ClusterReport) -> None:
@@ -169,14 +178,14 @@ class LiveDisplay(Display):
         self._live.stop()
 
 
-def make_display(audience: Audience) -> Display:
+def make_display(options: DisplayOptions) -> Display:
     """Return the display that suits standard output."""
-    return LiveDisplay(audience) if sys.stdout.isatty() else PlainDisplay(audience)
+    return LiveDisplay(options) if sys.stdout.isatty() else PlainDisplay(options)
 
 
-def describe(child: "Child", happening: "Happening") -> str:
+def describe(child: "Child", event: "ChildEvent") -> str:
     """Describe a child's lifecycle event in one line."""
-    match happening.name:
+    match event.name:
         case "STARTED":
             text = f"started, pid {child.identity.pid}" if child.identity else "started"
         case "ADOPTED":
@@ -201,7 +210,7 @@ def rich_table(report: ClusterReport, *, width: int) -> "Table":
 
     # Without edge padding or overflowing titles, the table is as wide as the one in `status`.
     table = Table(box=None, header_style="bold", pad_edge=False)
-    columns = fitting(COLUMNS, report.nodes, width=width)
+    columns = fit_columns(COLUMNS, report.nodes, width=width)
     for column in columns:
         table.add_column(column.title, no_wrap=True)
     for node in report.nodes:

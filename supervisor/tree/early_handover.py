@@ -18,18 +18,18 @@ from pycluster.supervisor.links.probe import Target, execute
 
 log = logging.getLogger(__name__)
 
-HAND_OVER_S = 10.0
+SWITCHOVER_TIMEOUT_S = 10.0
 """Timeout for the switchover. The bus decides sooner than this."""
-FAREWELL_S = 1.0
+REDIRECT_GRACE_S = 1.0
 """Grace period for clients to learn of the new primary."""
 
 
-def is_earlier(directory: ClusterDirectory, plan: NodePlan) -> bool:
+def runs_legacy_version(directory: ClusterDirectory, plan: NodePlan) -> bool:
     """True if the node runs a version that exits without waiting for pending acknowledgements."""
     return RESTART_NAME not in read_record(directory.node_file(plan)).get("formats", ())
 
 
-def hand_over_early(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> bool:
+def switch_over_early(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> bool:
     """Switch over to an in-sync replica, if this node is a primary and has one. Blocks.
 
     Returns True on success. Otherwise the node performs its own switchover when it exits.
@@ -42,16 +42,16 @@ def hand_over_early(directory: ClusterDirectory, config: ClusterConfig, plan: No
     shard = cluster_map.shard_of(plan.node_id)
     if shard is None or shard.plain_port or shard.primary_id != plan.node_id or not shard.in_sync_set:
         return False
-    heir = cluster_map.members_by_id[shard.in_sync_set[0].node_id]
-    target = Target.anywhere(config, heir.host, heir.port)
+    replica = cluster_map.members_by_id[shard.in_sync_set[0].node_id]
+    target = Target.for_node(config, replica.host, replica.port)
     try:
-        [reply] = execute(target, [("CLUSTER", "FAILOVER")], timeout_s=HAND_OVER_S)
+        [reply] = execute(target, [("CLUSTER", "FAILOVER")], timeout_s=SWITCHOVER_TIMEOUT_S)
     except OSError as exc:
         reply = exc
-    has_taken_over = not isinstance(reply, OSError | hiredis.ReplyError)
+    is_promoted = not isinstance(reply, OSError | hiredis.ReplyError)
     log.info(
         "%s %s",
-        heir.name,
-        f"was promoted before {plan.name} stops" if has_taken_over else f"could not be promoted: {reply}",
+        replica.name,
+        f"was promoted before {plan.name} stops" if is_promoted else f"could not be promoted: {reply}",
     )
-    return has_taken_over
+    return is_promoted

@@ -26,25 +26,25 @@ from pycluster.runtime.client_sockets import remove_stale_sockets
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.member_names import name_of_member
+from pycluster.supervisor.directory.member_names import member_display_name
 from pycluster.supervisor.directory.node_settings import check_share
-from pycluster.supervisor.directory.state import load_cluster_map, planned
+from pycluster.supervisor.directory.state import load_cluster_map, to_planned_nodes
 from pycluster.supervisor.errors import StartError, SupervisorError
-from pycluster.supervisor.links.bus_watch import NoStatusError, ask
+from pycluster.supervisor.links.bus_watch import NoStatusError, query_bus
 from pycluster.supervisor.links.probe import Target, execute
 from pycluster.supervisor.plan.common_change import check_shares
-from pycluster.supervisor.plan.departures import names, plan_departure
+from pycluster.supervisor.plan.departures import names, plan_removal
 from pycluster.supervisor.plan.newcomers import NewNodes
-from pycluster.supervisor.processes.stopping import end_without_saving
+from pycluster.supervisor.processes.stopping import shutdown_nosave
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.tree.tree import ProcessTree
-from pycluster.supervisor.wording import few, listed
+from pycluster.supervisor.wording import join_truncated, join_with_and
 
 log = logging.getLogger(__name__)
 
 DECISION_TIMEOUT_S = 30.0
 """Timeout for the bus, which always replies sooner than this."""
-FAREWELL_S = 1.0
+REDIRECT_GRACE_S = 1.0
 START_TIMEOUT_S = 30.0
 """Timeout for new nodes to start serving."""
 
@@ -53,35 +53,35 @@ class RefusedError(SupervisorError):
     """The cluster refused to add or remove a node. The message gives the reason."""
 
 
-class Growth:
+class Membership:
     """Adds and removes nodes. The caller must serialize the changes.
 
     Args:
         directory: The cluster directory.
         tree: The cluster's processes.
-        share_anew: Redistributes the memory budget after a change. It receives the previous config.
+        rebalance_memory: Redistributes the memory budget after a change. It receives the previous config.
     """
 
     def __init__(
         self,
         directory: ClusterDirectory,
         tree: ProcessTree,
-        share_anew: Callable[[ClusterConfig], Awaitable[None]],
+        rebalance_memory: Callable[[ClusterConfig], Awaitable[None]],
     ) -> None:
         self._directory = directory
         self._tree = tree
-        self._share_anew = share_anew
+        self._rebalance_memory = rebalance_memory
 
     async def handle_add(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle `add-node`: plan the nodes and add them."""
-        wish, config = NewNodes.from_plain(request), self._tree.config
+        new_nodes, config = NewNodes.from_plain(request), self._tree.config
         cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
-        plans = await trio.to_thread.run_sync(wish.plans, config, cluster_map)
+        plans = await trio.to_thread.run_sync(new_nodes.plans, config, cluster_map)
         check_share(config.with_nodes(plans))
         await trio.to_thread.run_sync(check_shares, self._directory, config, config.with_nodes(plans))
         await self.add(plans)
         primary = cluster_map.members_by_id.get(plans[0].replica_of or "")
-        replicated = None if primary is None else name_of_member(primary, config)
+        replicated = None if primary is None else member_display_name(primary, config)
         return {"t": "Done", "joined": names(plans), "replicated": replicated}
 
     async def handle_remove(self, request: dict[str, Any]) -> dict[str, Any]:
@@ -91,28 +91,32 @@ class Growth:
         config = self._tree.config
         plan = config.node(str(request.get("node")))
         cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
-        departure = plan_departure(config, cluster_map, plan, is_forced=request.get("is_forced") is True)
+        removal = plan_removal(config, cluster_map, plan, is_forced=request.get("is_forced") is True)
         moved: dict[str, str] = {}
         try:
-            for replica, primary in departure.moves:
-                await self._move(replica, primary, is_away=cluster_map.hosts_by_id[replica.host_id].is_fenced)
-                moved[name_of_member(replica, config)] = name_of_member(primary, config)
-            await self.remove(departure.leaving)
+            for replica, primary in removal.moves:
+                await self._move(
+                    replica, primary, is_host_fenced=cluster_map.hosts_by_id[replica.host_id].is_fenced
+                )
+                moved[member_display_name(replica, config)] = member_display_name(primary, config)
+            await self.remove(removal.leaving)
         except SupervisorError as exc:
             if not moved:
                 raise
-            done = listed([f"{replica} now replicates {primary}" for replica, primary in moved.items()])
+            done = join_with_and(
+                [f"{replica} now replicates {primary}" for replica, primary in moved.items()]
+            )
             raise SupervisorError(f"{exc}; already applied: {done}") from exc
-        return {"t": "Done", "left": names(departure.leaving), "moved": moved}
+        return {"t": "Done", "left": names(removal.leaving), "moved": moved}
 
-    async def _move(self, replica: MemberRecord, primary: MemberRecord, *, is_away: bool) -> None:
-        """Assign a replica to another primary. With `is_away`, this takes effect when its host returns.
+    async def _move(self, replica: MemberRecord, primary: MemberRecord, *, is_host_fenced: bool) -> None:
+        """Assign a replica to another primary. With `is_host_fenced`, this takes effect when its host returns.
 
         Raises:
             SupervisorError: the replica cannot be moved.
         """
-        if is_away:
-            await self._ask(MoveReplica(node_id=replica.node_id, shard_id=primary.shard_id))
+        if is_host_fenced:
+            await self._request_change(MoveReplica(node_id=replica.node_id, shard_id=primary.shard_id))
         else:
             await trio.to_thread.run_sync(replicate, self._tree.config, replica, primary)
 
@@ -138,26 +142,26 @@ class Growth:
         self._tree.open_ports(after)
         try:
             self._directory.write(after)
-            await self._ask(AddNodesRequest(nodes=tuple(planned(after, plans))))
+            await self._request_change(AddNodesRequest(nodes=tuple(to_planned_nodes(after, plans))))
         except SupervisorError:
             self._tree.open_ports(before)
             self._directory.remove_empty_folders(plans)
             self._directory.write(before)
             raise
-        self._tree.follow(after)
-        self._tree.grow()
+        self._tree.apply_config(after)
+        self._tree.start_added_nodes()
         with trio.move_on_after(START_TIMEOUT_S):
             await self._tree.wait_serving(plans)
-            if adoption.bus_facts(before) != adoption.bus_facts(after):
+            if adoption.bus_startup_settings(before) != adoption.bus_startup_settings(after):
                 # The bus must also hold the sockets of new plain ports.
-                await self._tree.wait_able()
+                await self._tree.wait_fork_server_ready()
                 await self._tree.restart_bus()
             if not defers_shares:
-                await self._share_anew(before)
+                await self._rebalance_memory(before)
             return
         await self.remove(plans)
         timeout_s = f"{START_TIMEOUT_S:.0f} s"
-        raise StartError(f"removed {few(names(plans))} again: not serving after {timeout_s}")
+        raise StartError(f"removed {join_truncated(names(plans))} again: not serving after {timeout_s}")
 
     async def remove(self, plans: Sequence[NodePlan], *, drops_data: bool = False) -> None:
         """Remove nodes and delete their files. Removing a plain port's shard requires `drops_data`.
@@ -176,10 +180,10 @@ class Growth:
         Raises:
             SupervisorError: the nodes cannot join.
         """
-        await self._tree.bus.serves.wait()
+        await self._tree.bus.serving.wait()
         config = self._tree.config
         try:
-            status = await ask(
+            status = await query_bus(
                 self._directory.bus_socket, BusStatusRequest(), BusStatus, timeout_s=DECISION_TIMEOUT_S
             )
         except NoStatusError as exc:
@@ -187,10 +191,10 @@ class Growth:
             log.info("cannot get the member list from the bus: %s", exc)
             return
         members = {each.record.node_id for each in status.nodes}
-        if missing := [plan for plan in config.staying_nodes if plan.node_id not in members]:
-            log.info("resuming the addition of %s", few(names(missing)))
-            await self._ask(AddNodesRequest(nodes=tuple(planned(config, missing))))
-            await self._share_anew(config.without_nodes([plan.node_id for plan in missing]))
+        if missing := [plan for plan in config.active_nodes if plan.node_id not in members]:
+            log.info("resuming the addition of %s", join_truncated(names(missing)))
+            await self._request_change(AddNodesRequest(nodes=tuple(to_planned_nodes(config, missing))))
+            await self._rebalance_memory(config.without_nodes([plan.node_id for plan in missing]))
 
     async def complete_removals(self) -> None:
         """Resume the removals that a previous supervisor started. The remaining nodes must be serving.
@@ -199,27 +203,27 @@ class Growth:
             SupervisorError: the cluster now needs the nodes.
         """
         if leaving := [plan for plan in self._tree.config.nodes if plan.is_leaving]:
-            log.info("resuming the removal of %s", few(names(leaving)))
+            log.info("resuming the removal of %s", join_truncated(names(leaving)))
             await self._complete_removal(leaving)
 
     async def _complete_removal(self, leaving: Sequence[NodePlan], *, drops_data: bool = False) -> None:
         node_ids = [plan.node_id for plan in leaving]
-        caches = self._tree.config.caches_of_memcached
+        caches = self._tree.config.memcached_only_ports
         drops_data = drops_data or any(plan.plain_port in caches for plan in leaving)
         try:
-            await self._ask(RemoveNodesRequest(nodes=tuple(node_ids), drops_data=drops_data))
+            await self._request_change(RemoveNodesRequest(nodes=tuple(node_ids), drops_data=drops_data))
         except RefusedError:
-            staying = [attrs.evolve(plan, is_leaving=False) for plan in leaving]
-            config = self._tree.config.with_nodes(staying)
+            restored = [attrs.evolve(plan, is_leaving=False) for plan in leaving]
+            config = self._tree.config.with_nodes(restored)
             self._directory.write(config)
-            self._tree.follow(config)
-            self._tree.grow()
+            self._tree.apply_config(config)
+            self._tree.start_added_nodes()
             raise
         # Keep redirecting clients with stale slot maps for a moment; some stall for longer if nothing
         # answers.
-        await trio.sleep(FAREWELL_S)
+        await trio.sleep(REDIRECT_GRACE_S)
         await self._tree.remove(node_ids)
-        await trio.to_thread.run_sync(self._clear, leaving)
+        await trio.to_thread.run_sync(self._delete_nodes, leaving)
         # A previous supervisor may have marked them as leaving, but the other nodes' shares still count them.
         before = self._tree.config.with_nodes(attrs.evolve(plan, is_leaving=False) for plan in leaving)
         config = before.without_nodes(node_ids)
@@ -227,18 +231,18 @@ class Growth:
             cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
             config = config.without_shards(ports - {shard.plain_port for shard in cluster_map.shards})
         self._directory.write(config)
-        self._tree.follow(config)
-        if adoption.bus_facts(before) != adoption.bus_facts(config):
+        self._tree.apply_config(config)
+        if adoption.bus_startup_settings(before) != adoption.bus_startup_settings(config):
             # Close the sockets of the removed ports.
             self._tree.open_ports(config)
             await self._tree.restart_bus()
-        await self._share_anew(before)
+        await self._rebalance_memory(before)
 
-    def _clear(self, plans: Sequence[NodePlan]) -> None:
+    def _delete_nodes(self, plans: Sequence[NodePlan]) -> None:
         """Stop any processes that a previous supervisor left running, and delete the nodes' files. Blocks."""
         for plan in plans:
-            if (living := adoption.living_node(self._directory, plan)) is not None:
-                end_without_saving(Target.to(self._tree.config, plan), living.identity)
+            if (running := adoption.running_node(self._directory, plan)) is not None:
+                shutdown_nosave(Target.for_local_node(self._tree.config, plan), running.identity)
             try:
                 shutil.rmtree(self._directory.node_directory(plan))
             except FileNotFoundError:
@@ -248,7 +252,7 @@ class Growth:
                 log.warning("cannot delete the files of %s: %s", plan.name, exc)
             remove_stale_sockets(self._directory.path, [plan.port])
 
-    async def _ask(self, question: AddNodesRequest | RemoveNodesRequest | MoveReplica) -> None:
+    async def _request_change(self, request: AddNodesRequest | RemoveNodesRequest | MoveReplica) -> None:
         """Send a membership change to the bus.
 
         A bus that does not reply is restarted, because it is hung or too old to support the request.
@@ -258,31 +262,31 @@ class Growth:
             SupervisorError: the restarted bus does not reply either.
         """
         try:
-            answer = await self._ask_once(question)
+            reply = await self._request_once(request)
         except NoStatusError as exc:
             log.warning("restarting the bus, which is not responding: %s", exc)
             await self._tree.restart_bus()
             try:
-                answer = await self._ask_once(question)
-            except NoStatusError as again:
-                raise SupervisorError(f"the bus is not responding: {again}") from again
-        if answer.problem:
-            raise RefusedError(answer.problem)
+                reply = await self._request_once(request)
+            except NoStatusError as retry_error:
+                raise SupervisorError(f"the bus is not responding: {retry_error}") from retry_error
+        if reply.problem:
+            raise RefusedError(reply.problem)
 
-    async def _ask_once(
-        self, question: AddNodesRequest | RemoveNodesRequest | MoveReplica
+    async def _request_once(
+        self, request: AddNodesRequest | RemoveNodesRequest | MoveReplica
     ) -> MembershipReply:
         socket = self._directory.bus_socket
-        return await ask(socket, question, MembershipReply, timeout_s=DECISION_TIMEOUT_S)
+        return await query_bus(socket, request, MembershipReply, timeout_s=DECISION_TIMEOUT_S)
 
 
 def replicate(config: ClusterConfig, replica: MemberRecord, primary: MemberRecord) -> None:
     """Assign a replica to another primary, and block until the change is committed. Raises
     `SupervisorError`.
     """
-    name = name_of_member(replica, config)
+    name = member_display_name(replica, config)
     command = ("CLUSTER", "REPLICATE", primary.node_id)
-    target = Target.anywhere(config, replica.host, replica.port)
+    target = Target.for_node(config, replica.host, replica.port)
     try:
         [reply] = execute(target, [command], timeout_s=DECISION_TIMEOUT_S)
     except OSError as exc:
@@ -290,4 +294,4 @@ def replicate(config: ClusterConfig, replica: MemberRecord, primary: MemberRecor
             f"cannot move replica {name} to another primary, because it is not responding: {exc}"
         ) from exc
     if isinstance(reply, hiredis.ReplyError):
-        raise SupervisorError(f"{name} cannot replicate {name_of_member(primary, config)}: {reply}")
+        raise SupervisorError(f"{name} cannot replicate {member_display_name(primary, config)}: {reply}")

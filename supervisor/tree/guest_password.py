@@ -6,7 +6,7 @@ from hashlib import sha256
 from pycluster.runtime.bind import is_loopback
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.links.probe import Target, execute, fields_of
+from pycluster.supervisor.links.probe import Target, execute, reply_to_dict
 
 NOT_BY_PASSWORD = "this cluster can only be joined with `pycluster up --join` and its secret"
 NO_PASSWORD = (
@@ -16,7 +16,7 @@ NO_PASSWORD = (
 PROTECTED = "a node in protected mode without a password can only be joined from its own host"
 
 
-def guest_password(config: ClusterConfig, address: str = "") -> str:
+def join_password(config: ClusterConfig, address: str = "") -> str:
     """Return the current join password of this host's nodes, or an empty string if none is needed. Blocks.
 
     A node that joins gains full access to the cluster, so the password of a restricted user is not accepted.
@@ -32,33 +32,35 @@ def guest_password(config: ClusterConfig, address: str = "") -> str:
     if not config.takes_guests:
         raise InputError(NOT_BY_PASSWORD)
     names = ("requirepass", "primaryauth", "protected-mode")
-    questions = [("CONFIG", "GET", *names), ("ACL", "GETUSER", "default")]
+    commands = [("CONFIG", "GET", *names), ("ACL", "GETUSER", "default")]
     try:
-        settings, user = map(fields_of, execute(Target.to(config, config.staying_nodes[0]), questions))
+        settings, user = map(
+            reply_to_dict, execute(Target.for_local_node(config, config.active_nodes[0]), commands)
+        )
     except OSError as exc:
         raise SupervisorError(f"the host's node is not responding: {exc}") from exc
-    return password_of(settings, user, address)
+    return derive_join_password(settings, user, address)
 
 
-def password_of(settings: Mapping[str, object], user: Mapping[str, object], address: str) -> str:
+def derive_join_password(settings: Mapping[str, object], user: Mapping[str, object], address: str) -> str:
     """Derive the join password from a node's settings and its default user. Raises `InputError`."""
-    flags, passwords = (_texts(user.get(name)) for name in ("flags", "passwords"))
+    flags, passwords = (_as_strings(user.get(name)) for name in ("flags", "passwords"))
 
-    def opens(password: str) -> bool:
+    def is_default_user_password(password: str) -> bool:
         return "on" in flags and sha256(password.encode()).hexdigest() in passwords
 
-    may_all = "on" in flags and (user.get("commands"), user.get("keys")) == ("+@all", "~*")
-    if may_all and "nopass" in flags:
+    has_full_access = "on" in flags and (user.get("commands"), user.get("keys")) == ("+@all", "~*")
+    if has_full_access and "nopass" in flags:
         if address and settings.get("protected-mode") == "yes" and not is_loopback(address):
             raise InputError(PROTECTED)
         return ""
-    own, common = (str(settings.get(name) or "") for name in ("requirepass", "primaryauth"))
-    if may_all and opens(own):
-        return own
-    if common and (may_all or not opens(common)):
-        return common
+    requirepass, primaryauth = (str(settings.get(name) or "") for name in ("requirepass", "primaryauth"))
+    if has_full_access and is_default_user_password(requirepass):
+        return requirepass
+    if primaryauth and (has_full_access or not is_default_user_password(primaryauth)):
+        return primaryauth
     raise InputError(NO_PASSWORD)
 
 
-def _texts(items: object) -> list[str]:
+def _as_strings(items: object) -> list[str]:
     return list(map(str, items)) if isinstance(items, list) else []

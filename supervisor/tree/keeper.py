@@ -13,26 +13,26 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePla
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.links.bus_watch import watch_bus
-from pycluster.supervisor.links.probe import Target, ask
-from pycluster.supervisor.processes.deaths import Deaths
+from pycluster.supervisor.links.probe import Target, probe_node
+from pycluster.supervisor.processes.deaths import CrashDiagnoser
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.process import describe_status
 from pycluster.supervisor.report.node_replies import ProbeError
 from pycluster.supervisor.tree.bus_link import BusLink
-from pycluster.supervisor.tree.children import Child, Happening, Listener, State
+from pycluster.supervisor.tree.children import Child, ChildEvent, Listener, State
 from pycluster.supervisor.tree.starter import Starter
 
 log = logging.getLogger(__name__)
 
 # The bus watchdog is disabled while nodes start, for at most this long.
-BUS_UNWATCHED_S = 60
+BUS_WATCHDOG_DELAY_S = 60
 # Backoff for probing whether a newly started node is serving.
 PROBE_FIRST_S = 0.01
 PROBE_MAX_S = 0.5
 PROBE_GROWTH = 1.25
 
 
-class Keeper:
+class ChildManager:
     """Keeps the children of one process tree running.
 
     Args:
@@ -57,7 +57,7 @@ class Keeper:
     ) -> None:
         self._directory = directory
         self.config = config
-        self.nodes_count = len(config.staying_nodes)
+        self.nodes_count = len(config.active_nodes)
         self.is_stopping = False
         """Once set, no child is restarted."""
         self._forker = forker
@@ -65,76 +65,80 @@ class Keeper:
         self._link = link
         self._listener = listener
         self._wait_serving = wait_serving
-        self._deaths = Deaths()
+        self._crash_diagnoser = CrashDiagnoser()
         self._restarts = HistoryFile(directory.path / RESTARTS_NAME)
         self._changed = trio.Event()
 
-    async def keep(self, child: Child) -> None:
+    async def supervise(self, child: Child) -> None:
         """Keep a process running for this child until it leaves the cluster or the tree stops."""
-        while not (self.is_stopping or child.left.is_set()):
+        while not (self.is_stopping or child.removed.is_set()):
             try:
-                await self._fill(child)
+                await self._adopt_or_start(child)
             except (StartError, OSError) as exc:
                 log.error("cannot start %s: %s", child.name, exc)
                 child.problem = str(exc)
-                self.tell(child, Happening.FAILED)
+                self.emit(child, ChildEvent.FAILED)
             else:
-                child.filled.set()
+                child.spawned.set()
                 await self._watch(child)
-            if self.is_stopping or child.left.is_set():
+            if self.is_stopping or child.removed.is_set():
                 break
-            delay_ms = 0 if child.restart_wanted else child.backoff.next_delay_ms(served_ms=child.served_ms)
-            child.trouble = self._trouble(child)
-            self._note_restart(child)
-            if child.restart_wanted:
+            delay_ms = (
+                0 if child.restart_requested else child.backoff.next_delay_ms(served_ms=child.served_ms)
+            )
+            child.crash_reason = self._diagnose_crash(child)
+            self._record_restart(child)
+            if child.restart_requested:
                 child.backoff.reset()
-                child.restart_wanted = False
+                child.restart_requested = False
             child.restarts += 1
             child.state = State.RESTARTING
             with trio.move_on_after(delay_ms / 1000):
-                await child.left.wait()
+                await child.removed.wait()
         child.state = State.STOPPED
-        if child.left.is_set():
-            self.tell(child, Happening.LEFT)
+        if child.removed.is_set():
+            self.emit(child, ChildEvent.LEFT)
 
-    def tell(self, child: Child, happening: Happening) -> None:
+    def emit(self, child: Child, event: ChildEvent) -> None:
         """Send an event to the listener and wake all tasks in `wait_changed`."""
         self._changed.set()
         self._changed = trio.Event()
-        self._listener(child, happening)
+        self._listener(child, event)
 
     async def wait_changed(self) -> None:
         """Wait for the next lifecycle event of any child."""
         await self._changed.wait()
 
-    def _note_restart(self, child: Child) -> None:
+    def _record_restart(self, child: Child) -> None:
         reason = (
-            "as asked for" if child.restart_wanted else child.trouble or describe_status(child.exit_status)
+            "as asked for"
+            if child.restart_requested
+            else child.crash_reason or describe_status(child.exit_status)
         )
         self._restarts.append(Restart(unix_ms=clock.unix_ms(), process=child.name, reason=reason))
 
-    def _trouble(self, child: Child) -> str:
-        if child.plan is None or child.restart_wanted:
+    def _diagnose_crash(self, child: Child) -> str:
+        if child.plan is None or child.restart_requested:
             return ""
         log_file = self._directory.node_log(child.plan)
-        return self._deaths.reason(child.exit_status, child.backoff.failures, log_file)
+        return self._crash_diagnoser.reason(child.exit_status, child.backoff.failures, log_file)
 
-    async def _fill(self, child: Child) -> None:
+    async def _adopt_or_start(self, child: Child) -> None:
         """Adopt the child's process if it is already running, or start one."""
         child.serving_since_ms = None
         child.state = State.STARTING
-        child.ended = trio.Event()
+        child.exited = trio.Event()
         if await self._starter.adopt(child, self.config):
-            happening = Happening.ADOPTED
+            event = ChildEvent.ADOPTED
         else:
             child.run_id = clock.new_node_id()
             child.identity = await self._starter.fork(child, self.config, nodes_count=self.nodes_count)
-            happening = Happening.STARTED
+            event = ChildEvent.STARTED
         pid = child.identity.pid if child.identity else 0
-        if child.plan is not None and not child.left.is_set():
+        if child.plan is not None and not child.removed.is_set():
             self._link.node_started(child.plan.node_id, child.run_id, pid)
-        log.info("%s %s, pid %s", child.name, happening.name.lower(), pid)
-        self.tell(child, happening)
+        log.info("%s %s, pid %s", child.name, event.name.lower(), pid)
+        self.emit(child, event)
 
     async def _watch(self, child: Child) -> None:
         """Wait for the child's process to exit, and detect when it starts serving."""
@@ -143,7 +147,7 @@ class Keeper:
             return
         async with trio.open_nursery() as tasks:
             if child.plan is not None:
-                tasks.start_soon(self._notice_serving, child, child.plan)
+                tasks.start_soon(self._probe_until_serving, child, child.plan)
             else:
                 tasks.start_soon(self._watch_bus, identity)
             await identity.wait_for_exit()
@@ -151,34 +155,34 @@ class Keeper:
         child.identity = None
         child.is_loading = False
         # Replace only an event that is set, so that existing waiters are not stranded.
-        if child.serves.is_set():
-            child.serves = trio.Event()
+        if child.serving.is_set():
+            child.serving = trio.Event()
         child.exit_status = await self._forker.exit_status(identity.pid)
-        is_wanted = self.is_stopping or child.restart_wanted or child.left.is_set()
-        level = logging.INFO if is_wanted else logging.WARNING
+        is_expected = self.is_stopping or child.restart_requested or child.removed.is_set()
+        level = logging.INFO if is_expected else logging.WARNING
         log.log(level, "%s exited (%s), pid %d", child.name, describe_status(child.exit_status), identity.pid)
-        child.ended.set()
-        if child.left.is_set():
+        child.exited.set()
+        if child.removed.is_set():
             return
         if child.plan is not None:
             self._link.node_exited(child.plan.node_id, child.run_id, child.exit_status)
         if not self.is_stopping:
-            self.tell(child, Happening.EXITED)
+            self.emit(child, ChildEvent.EXITED)
 
     async def _watch_bus(self, identity: ProcessIdentity) -> None:
         """Run the bus watchdog. It waits for startup first, as the bus may take seconds to reply while many
         nodes start.
         """
-        with trio.move_on_after(BUS_UNWATCHED_S):
+        with trio.move_on_after(BUS_WATCHDOG_DELAY_S):
             await self._wait_serving()
         await watch_bus(identity, self._directory.bus_socket)
 
-    async def _notice_serving(self, child: Child, plan: NodePlan) -> None:
-        target = Target.to(self.config, plan)
+    async def _probe_until_serving(self, child: Child, plan: NodePlan) -> None:
+        target = Target.for_local_node(self.config, plan)
         delay_s = PROBE_FIRST_S
         while True:
             try:
-                node_reply = await ask(target)
+                node_reply = await probe_node(target)
             except ProbeError as exc:
                 log.debug("%s is not serving yet: %s", child.name, exc)
             else:
@@ -188,7 +192,7 @@ class Keeper:
                 child.is_loading = is_node and node_reply.is_loading
                 if began_loading:
                     child.state = State.LOADING
-                    self.tell(child, Happening.LOADING)
+                    self.emit(child, ChildEvent.LOADING)
                 if is_node and node_reply.state_ok and not node_reply.is_loading:
                     break
             await trio.sleep(delay_s)
@@ -197,5 +201,5 @@ class Keeper:
         child.state = State.SERVING
         child.serving_since_ms = clock.monotonic_ms()
         child.node_reply = node_reply
-        child.serves.set()
-        self.tell(child, Happening.SERVING)
+        child.serving.set()
+        self.emit(child, ChildEvent.SERVING)

@@ -13,12 +13,12 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.links.probe import Target, execute
-from pycluster.supervisor.plan.joining import Guest, Invitation
-from pycluster.supervisor.tree.guest_password import guest_password
+from pycluster.supervisor.plan.joining import JoiningHost, JoinTarget
+from pycluster.supervisor.tree.guest_password import join_password
 
 
 @attrs.frozen
-class Acceptance:
+class JoinResult:
     """The other cluster has added this host to its cluster map, but the local bus has not been updated yet.
 
     `config` is the host's config as a member of that cluster.
@@ -29,7 +29,7 @@ class Acceptance:
     config: ClusterConfig
 
 
-def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port: int) -> Acceptance | None:
+def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port: int) -> JoinResult | None:
     """Join the cluster whose bus is at this address, with this host's nodes and their slots. Blocks.
 
     Returns None if the host is already a member.
@@ -39,35 +39,37 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
     """
     if not config.bus_port:
         raise InputError("this cluster has no --bus-port, so other hosts could not reach it")
-    is_guest = config.takes_guests
-    secret = guest_password(config) if is_guest else config.bus_secret
-    guest = Guest.arrive(
-        Invitation(host=host, port=bus_port, secret=secret, is_guest=is_guest, settings=config.settings),
+    uses_password = config.takes_guests
+    secret = join_password(config) if uses_password else config.bus_secret
+    joiner = JoiningHost.contact(
+        JoinTarget(
+            host=host, port=bus_port, secret=secret, uses_password=uses_password, settings=config.settings
+        ),
         bind_host=config.host,
         announce_host=config.announce_host,
         bus_port=config.bus_port,
     )
-    if guest.cluster.cluster_map.cluster_id == config.cluster_id:
+    if joiner.cluster.cluster_map.cluster_id == config.cluster_id:
         return None
-    _state_file, memory = load(directory.path / STATE_NAME)
-    assert isinstance(memory, PersistentState), "a running bus has written the state in the current format"
-    if len(memory.committed_map.hosts) > 1:
+    _state_file, state = load(directory.path / STATE_NAME)
+    assert isinstance(state, PersistentState), "a running bus has written the state in the current format"
+    if len(state.committed_map.hosts) > 1:
         raise InputError(
             "this cluster already has other hosts; run CLUSTER MEET from the other cluster instead"
         )
     for plan in config.nodes:
-        (count,) = execute(Target.to(config, plan), [("DBSIZE",)])
+        (count,) = execute(Target.for_local_node(config, plan), [("DBSIZE",)])
         if count != 0:
             raise InputError(
                 f"node {plan.name} has keys, which it would lose by joining; run CLUSTER MEET from the "
                 "other cluster instead"
             )
-    told = attrs.evolve(config, secret=guest.cluster.secret or config.secret)
-    cluster_map, joined = guest.join(told, _slots_of(memory.committed_map))
-    return Acceptance(cluster_map, guest.identity.host_id, joined)
+    with_secret = attrs.evolve(config, secret=joiner.cluster.secret or config.secret)
+    cluster_map, joined = joiner.join(with_secret, _owned_slots(state.committed_map))
+    return JoinResult(cluster_map, joiner.identity.host_id, joined)
 
 
-def _slots_of(cluster_map: ClusterMap) -> Iterator[NodeSlots]:
+def _owned_slots(cluster_map: ClusterMap) -> Iterator[NodeSlots]:
     for shard in cluster_map.shards:
         if shard.slots:
             yield NodeSlots(node_id=shard.primary_id, slots=shard.slots)

@@ -13,42 +13,42 @@ import attrs
 import trio
 
 from pycluster.runtime import clock
-from pycluster.supervisor.backups.keeper import BackupKeeper
+from pycluster.supervisor.backups.keeper import BackupScheduler
 from pycluster.supervisor.backups.options import BackupOptions
-from pycluster.supervisor.directory.adoption import bus_facts
+from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.own_certificate import make_certificate
+from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.state import load_cluster_map, recover_state
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.links.control import ControlServer
-from pycluster.supervisor.look.host_notes import notes_on_stop
+from pycluster.supervisor.look.host_notes import shutdown_warnings
 from pycluster.supervisor.plan.common_change import check_change
-from pycluster.supervisor.plan.exposure import notes_on_exposure
-from pycluster.supervisor.plan.first_files import FirstFile
-from pycluster.supervisor.plan.joining import move_in
-from pycluster.supervisor.plan.live_settings import Outcome, ack_replicas_delta, change_running
-from pycluster.supervisor.plan.shared_ports import ports_of_shards
+from pycluster.supervisor.plan.exposure import exposure_warnings
+from pycluster.supervisor.plan.first_files import InitialFile
+from pycluster.supervisor.plan.joining import write_joined_state
+from pycluster.supervisor.plan.live_settings import ApplyResult, ack_replicas_delta, apply_to_running_nodes
+from pycluster.supervisor.plan.shared_ports import ports_with_existing_shards
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.processes.forker import Forker, ForkServerProcess
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
-from pycluster.supervisor.renewal.successor import Successor
+from pycluster.supervisor.renewal.successor import ReexecCommand
 from pycluster.supervisor.report.report import (
     ClusterReport,
 )
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
-from pycluster.supervisor.tree.children import Child, Happening
-from pycluster.supervisor.tree.coming_up import ComingUp, start_timeout_s
-from pycluster.supervisor.tree.common_follower import CommonFollower
+from pycluster.supervisor.tree.children import Child, ChildEvent
+from pycluster.supervisor.tree.coming_up import StartupMonitor, start_timeout_s
+from pycluster.supervisor.tree.common_follower import SettingsSync
 from pycluster.supervisor.tree.display import Display
 from pycluster.supervisor.tree.first_files import wait_written
-from pycluster.supervisor.tree.growth import Growth
-from pycluster.supervisor.tree.guest_password import guest_password
+from pycluster.supervisor.tree.growth import Membership
+from pycluster.supervisor.tree.guest_password import join_password
 from pycluster.supervisor.tree.meeting import meet
-from pycluster.supervisor.tree.missed_settings import MissedSettings
-from pycluster.supervisor.tree.restarts import Restarts
-from pycluster.supervisor.tree.secret_change import SecretChange
-from pycluster.supervisor.tree.survey import Survey
+from pycluster.supervisor.tree.missed_settings import SettingsRetrier
+from pycluster.supervisor.tree.restarts import NodeRestarter
+from pycluster.supervisor.tree.secret_change import SecretRotation
+from pycluster.supervisor.tree.survey import ClusterReporter
 from pycluster.supervisor.tree.tree import ProcessTree
 
 log = logging.getLogger(__name__)
@@ -67,19 +67,19 @@ class RunOptions:
             daemon uses it to detach from its terminal.
         keep_on_failure: Processes were already running, so a failed start must not stop them.
         to_restart: Adopted nodes that need a restart to apply changed settings.
-        missed: By node id, the names of settings that adopted nodes have not applied.
-        first_files: Persistence files that adopted nodes are writing for new settings. The cluster is
+        unapplied_settings: By node id, the names of settings that adopted nodes have not applied.
+        initial_files: Persistence files that adopted nodes are writing for new settings. The cluster is
             announced only once they are done.
-        is_refused: Whether adopted nodes rejected their new settings.
+        settings_rejected: Whether adopted nodes rejected their new settings.
     """
 
     lifeline: int | None = None
     on_serving: Callable[[bool], None] | None = None
     keep_on_failure: bool = False
     to_restart: tuple[NodePlan, ...] = ()
-    missed: Mapping[str, Collection[str]] = attrs.field(factory=dict)
-    first_files: Mapping[NodePlan, FirstFile] = attrs.field(factory=dict)
-    is_refused: bool = False
+    unapplied_settings: Mapping[str, Collection[str]] = attrs.field(factory=dict)
+    initial_files: Mapping[NodePlan, InitialFile] = attrs.field(factory=dict)
+    settings_rejected: bool = False
 
 
 class SupervisorRun:
@@ -98,23 +98,25 @@ class SupervisorRun:
         self._display = display
         self._options = options
         forker = Forker(directory.supervisor_log, fork_server)
-        self._tree = ProcessTree(directory, config, forker, self._on_happening, sockets)
-        self._restarts = Restarts(directory, self._tree)
-        self._growth = Growth(directory, self._tree, self._share_anew)
-        self._coming_up = ComingUp(directory, self._tree, self.report)
-        self._survey = Survey(directory, self._tree)
-        self._stop_wanted = trio.Event()
+        self._tree = ProcessTree(directory, config, forker, self._on_child_event, sockets)
+        self._restarter = NodeRestarter(directory, self._tree)
+        self._membership = Membership(directory, self._tree, self._rebalance_memory)
+        self._startup = StartupMonitor(directory, self._tree, self.report)
+        self._reporter = ClusterReporter(directory, self._tree)
+        self._stop_requested = trio.Event()
         self._serving = False
-        self._changing = trio.Lock()
-        self._secrets = SecretChange(directory, self._tree, self._restart_bus, self._changing)
-        self._missed = MissedSettings(directory, self._tree, self._restarts.restart_each, self._changing)
-        self._common = CommonFollower(directory, self._tree, self._missed, self._changing)
-        self._backups = BackupKeeper(directory.path, lambda: self._config.cluster_id)
-        self._ended = trio.Event()
+        self._change_lock = trio.Lock()
+        self._secrets = SecretRotation(directory, self._tree, self._restart_bus, self._change_lock)
+        self._settings_retrier = SettingsRetrier(
+            directory, self._tree, self._restarter.restart_each, self._change_lock
+        )
+        self._settings_sync = SettingsSync(directory, self._tree, self._settings_retrier, self._change_lock)
+        self._backups = BackupScheduler(directory.path, lambda: self._config.cluster_id)
+        self._stopped = trio.Event()
         self._problems: list[str] = []
         self._is_interrupted = False
         self._token = clock.new_token()
-        self.successor: Successor | None = None
+        self.replacement: ReexecCommand | None = None
         """The program that takes over the bus and the nodes after `run` returns; None if they were
         stopped.
         """
@@ -127,7 +129,7 @@ class SupervisorRun:
         """Start the cluster, keep it running, and stop it on request.
 
         Returns:
-            A message for each node that did not exit cleanly. Empty if `successor` is set.
+            A message for each node that did not exit cleanly. Empty if `replacement` is set.
 
         Raises:
             StartError: the cluster failed to start, and the processes that were started have been stopped.
@@ -140,7 +142,7 @@ class SupervisorRun:
 
     async def _run(self, signals: AsyncIterator[int]) -> list[str]:
         control = ControlServer(
-            self._directory.control_socket, self._handle, neighbour=self._directory.config_file
+            self._directory.control_socket, self._handle, marker_file=self._directory.config_file
         )
         listener = control.listen()
         async with trio.open_nursery() as tasks:
@@ -150,31 +152,31 @@ class SupervisorRun:
                 tasks.start_soon(self._watch_lifeline, self._options.lifeline)
             tasks.start_soon(self._tree.run)
             if self._options.keep_on_failure:
-                tasks.start_soon(self._complete, self._growth.complete_joins)
-            failure = await self._bring_up()
+                tasks.start_soon(self._resume_change, self._membership.complete_joins)
+            failure = await self._wait_for_startup()
             if failure is None:
-                tasks.start_soon(self._complete, self._growth.complete_removals)
-                tasks.start_soon(self._restarts.restart_each, self._options.to_restart)
-                tasks.start_soon(self._secrets.replace_weak_ones)
-                self._missed.note(self._options.missed)
-                tasks.start_soon(self._missed.run)
-                tasks.start_soon(self._common.run)
+                tasks.start_soon(self._resume_change, self._membership.complete_removals)
+                tasks.start_soon(self._restarter.restart_each, self._options.to_restart)
+                tasks.start_soon(self._secrets.rotate_weak_secrets)
+                self._settings_retrier.record(self._options.unapplied_settings)
+                tasks.start_soon(self._settings_retrier.run)
+                tasks.start_soon(self._settings_sync.run)
                 tasks.start_soon(self._backups.run)
-                await self._stop_wanted.wait()
-            if self.successor is not None:
+                await self._stop_requested.wait()
+            if self.replacement is not None:
                 # Until this returns, a `Down` request or a signal can still cancel the replacement.
                 await control.finish()
-            if self.successor is None and (failure is None or not self._options.keep_on_failure):
+            if self.replacement is None and (failure is None or not self._options.keep_on_failure):
                 if failure is None:
-                    notes = notes_on_stop(self._directory, self._config)
+                    notes = shutdown_warnings(self._directory, self._config)
                     self._display.stopping(saves=self._config.saves_on_stop, notes=notes)
                 self._problems = await self._tree.stop()
-            self._ended.set()
+            self._stopped.set()
             self._directory.control_socket.unlink(missing_ok=True)
-            if self.successor is None:
+            if self.replacement is None:
                 await control.finish()
             tasks.cancel_scope.cancel()
-        if self.successor is not None:
+        if self.replacement is not None:
             return []
         log.info("stopped")
         if failure is not None:
@@ -184,59 +186,61 @@ class SupervisorRun:
             raise KeyboardInterrupt
         return self._problems
 
-    async def _complete(self, change: Callable[[], Awaitable[None]]) -> None:
+    async def _resume_change(self, change: Callable[[], Awaitable[None]]) -> None:
         """Resume a change that a previous supervisor started."""
-        async with self._changing:
+        async with self._change_lock:
             try:
                 await change()
             except SupervisorError as exc:
                 log.error("%s", exc)
 
-    async def _bring_up(self) -> StartError | None:
+    async def _wait_for_startup(self) -> StartError | None:
         """Wait until the cluster serves or a stop is requested. Return the error if startup fails."""
         try:
-            problem = await self._coming_up.wait(self._stop_wanted)
+            problem = await self._startup.wait(self._stop_requested)
         except StartError as exc:
             return exc
-        if self._tree.serves or problem or self._coming_up.awaited:
+        if self._tree.is_serving or problem or self._startup.awaited_hosts:
             self._serving = True
             await self._announce(problem)
         return None
 
     async def _announce(self, problem: str) -> None:
-        for note in await trio.to_thread.run_sync(notes_on_exposure, self._directory, self._config):
+        for note in await trio.to_thread.run_sync(exposure_warnings, self._directory, self._config):
             log.warning("%s", note)
-        unwritten = await wait_written(self._directory, self._options.first_files, self._stop_wanted)
+        unwritten = await wait_written(self._directory, self._options.initial_files, self._stop_requested)
         for line in unwritten:
             log.error("%s", line)
         report = await self.report()
-        self._display.ready(report, problem=problem, awaited=self._coming_up.awaited, unwritten=unwritten)
+        self._display.ready(
+            report, problem=problem, awaited_hosts=self._startup.awaited_hosts, unwritten=unwritten
+        )
         if self._options.lifeline is not None:
             line = json.dumps({"report": report.to_plain()}) + "\n"
             with contextlib.suppress(OSError):
                 os.write(self._options.lifeline, line.encode())
         if self._options.on_serving is not None:
-            self._options.on_serving(not (unwritten or self._options.is_refused))
+            self._options.on_serving(not (unwritten or self._options.settings_rejected))
 
-    def _on_happening(self, each: Child, happening: Happening) -> None:
+    def _on_child_event(self, each: Child, event: ChildEvent) -> None:
         if not self._serving:
-            self._coming_up.handle(each, happening)
-        self._display.happened(each, happening, self._survey.quick_report())
+            self._startup.handle(each, event)
+        self._display.show_event(each, event, self._reporter.quick_report())
 
     async def _watch_signals(self, signals: AsyncIterator[int]) -> None:
         async for signum in signals:
             log.info("stopping on %s", signal.Signals(signum).name)
-            if self.successor is not None:
+            if self.replacement is not None:
                 # Cancel the replacement and stop the cluster instead.
-                self.successor = None
+                self.replacement = None
                 continue
             # A signal is the normal way to stop a running cluster. During startup or shutdown it is an
             # interruption.
-            self._is_interrupted = not self._serving or self._stop_wanted.is_set()
-            if self._stop_wanted.is_set():
+            self._is_interrupted = not self._serving or self._stop_requested.is_set()
+            if self._stop_requested.is_set():
                 # Second signal: kill all processes instead of waiting.
                 self._tree.kill()
-            self._stop_wanted.set()
+            self._stop_requested.set()
 
     async def _watch_lifeline(self, descriptor: int) -> None:
         while True:
@@ -247,7 +251,7 @@ class SupervisorRun:
                 data = b""
             if not data:
                 log.info("stopping: the process that started this cluster has exited")
-                self._stop_wanted.set()
+                self._stop_requested.set()
                 return
 
     async def _handle(self, request: dict[str, Any]) -> dict[str, Any]:
@@ -258,77 +262,79 @@ class SupervisorRun:
                 return {"t": "Report", "report": (await self.report()).to_plain()}
             case "Restart":
                 is_forced = bool(request.get("force"))
-                problem = await self._restarts.restart(str(request.get("node")), is_forced=is_forced)
+                problem = await self._restarter.restart(str(request.get("node")), is_forced=is_forced)
                 return {"t": "Done", "problem": problem}
             case "RestartBus":
-                async with self._changing:
+                async with self._change_lock:
                     if problems := await self._restart_bus():
                         raise StartError(problems[0])
                 return {"t": "Done"}
             case "GiveWay":
-                return await self._give_way(Successor.from_plain(request))
+                return await self._handle_replace(ReexecCommand.from_plain(request))
             case "Wait":
                 return await self._wait(request.get("without_pids"))
             case "Configure":
                 return await self._configure(request)
             case "TrySettings":
-                given, taken_back = request["given"], request["taken_back"]
-                await trio.to_thread.run_sync(check_change, self._directory, self._config, given, taken_back)
+                given, unset = request["given"], request["taken_back"]
+                await trio.to_thread.run_sync(check_change, self._directory, self._config, given, unset)
                 return {"t": "Done"}
             case "AwaitSettings":
-                problem, is_refused = await self._common.wait_followed(request["since"])
-                return {"t": "Done", "problem": problem, "is_refused": is_refused}
+                problem, settings_rejected = await self._settings_sync.wait_applied(request["since"])
+                return {"t": "Done", "problem": problem, "is_refused": settings_rejected}
             case "ScheduleBackups":
                 wanted = BackupOptions(request["folder"], request["every"], request["keep"])
-                self._backups.change(wanted.applied_to(self._directory))
+                self._backups.set_schedule(wanted.applied_to(self._directory))
                 return {"t": "Done"}
             case "AddNodes":
-                async with self._changing:
-                    return await self._growth.handle_add(request)
+                async with self._change_lock:
+                    return await self._membership.handle_add(request)
             case "RemoveNode":
-                async with self._changing:
-                    return await self._growth.handle_remove(request)
+                async with self._change_lock:
+                    return await self._membership.handle_remove(request)
             case "Meet":
                 return await self._meet(str(request["host"]), int(request["bus_port"]))
             case "GuestPassword":
                 address = str(request["address"])
-                password = await trio.to_thread.run_sync(guest_password, self._config, address)
+                password = await trio.to_thread.run_sync(join_password, self._config, address)
                 return {"t": "Done", "password": password}
             case "Recover":
                 return await self._recover([str(each) for each in request["lost"]])
             case "Down":
                 log.info("stopping on request from the command line")
-                self.successor = None
-                self._stop_wanted.set()
-                await self._ended.wait()
+                self.replacement = None
+                self._stop_requested.set()
+                await self._stopped.wait()
                 return {"t": "Done", "problems": self._problems}
             case other:
                 raise InputError(f"unknown request {other!r}")
 
-    async def _give_way(self, successor: Successor) -> dict[str, Any]:
-        """Exit so that `successor` can replace this supervisor. The bus and the nodes keep running."""
-        async with self._changing:
-            if not self._serving or self._stop_wanted.is_set():
+    async def _handle_replace(self, replacement: ReexecCommand) -> dict[str, Any]:
+        """Exit so that `replacement` can replace this supervisor. The bus and the nodes keep running."""
+        async with self._change_lock:
+            if not self._serving or self._stop_requested.is_set():
                 raise StartError("cannot replace the supervisor while the cluster is starting or stopping")
-            log.info("replacing this supervisor with %s", successor.words[0])
-            self.successor = successor
-            self._stop_wanted.set()
+            log.info("replacing this supervisor with %s", replacement.words[0])
+            self.replacement = replacement
+            self._stop_requested.set()
         return {"t": "Done"}
 
     async def _meet(self, host: str, bus_port: int) -> dict[str, Any]:
         """Join this host's nodes to the cluster whose bus is at this address."""
-        async with self._changing:
+        async with self._change_lock:
             accepted = await trio.to_thread.run_sync(meet, self._directory, self._config, host, bus_port)
             if accepted is not None:
                 after = accepted.config
                 log.info("joining cluster %.8s at %s:%d", after.cluster_id, host, bus_port)
-                prepare = partial(move_in, self._directory, after, accepted.cluster_map, accepted.host_id)
-                await self._secrets.follow(after, prepare)
+                prepare = partial(
+                    write_joined_state, self._directory, after, accepted.cluster_map, accepted.host_id
+                )
+                await self._secrets.switch_to(after, prepare)
         return {"t": "Done"}
 
     async def _recover(self, lost: Sequence[str]) -> dict[str, Any]:
         """Drop the `lost` hosts, so that this host has a quorum by itself."""
-        async with self._changing:
+        async with self._change_lock:
             log.warning("forcing a quorum on this host alone, without %s", ", ".join(lost))
             if problems := await self._restart_bus(partial(recover_state, self._directory, lost)):
                 raise StartError(problems[0])
@@ -337,7 +343,7 @@ class SupervisorRun:
     async def _restart_bus(self, prepare: Callable[[], None] | None = None) -> list[str]:
         """Restart the bus to apply settings that it only reads at startup. Return the errors."""
         # Wait for the fork server first: in a multi-host cluster, nodes cannot do without a bus for long.
-        await self._tree.wait_able()
+        await self._tree.wait_fork_server_ready()
         log.info("restarting the bus")
         with trio.move_on_after(RESTART_TIMEOUT_S) as scope:
             await self._tree.restart_bus(prepare)
@@ -349,7 +355,7 @@ class SupervisorRun:
 
     async def _configure(self, request: dict[str, Any]) -> dict[str, Any]:
         """Apply new settings, and reply once all nodes have applied them."""
-        async with self._changing:
+        async with self._change_lock:
             before = self._config
             given = UpOptions(
                 settings=request["settings"],
@@ -372,51 +378,57 @@ class SupervisorRun:
                 console_bind=request.get("console_bind", before.console_bind),
             )
             after = after.in_folder(self._directory.path)
-            await trio.to_thread.run_sync(make_certificate, self._directory, after)
+            await trio.to_thread.run_sync(ensure_certificate, self._directory, after)
             cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
             primaries = {
                 shard.plain_port: shard.primary_id for shard in cluster_map.shards if shard.plain_port
             }
             wanted = given.with_ports(after, primaries)
-            after = attrs.evolve(after, memcached_ports=ports_of_shards(wanted.memcached_ports, after))
+            after = attrs.evolve(
+                after, memcached_ports=ports_with_existing_shards(wanted.memcached_ports, after)
+            )
             self._tree.open_ports(after)
             self._directory.write(after)
-            self._tree.follow(after)
-            change = partial(change_running, self._directory, dropped=request.get("dropped", ()))
-            outcome: Outcome | None = None
+            self._tree.apply_config(after)
+            change = partial(apply_to_running_nodes, self._directory, dropped=request.get("dropped", ()))
+            outcome: ApplyResult | None = None
             if ack_replicas_delta(before, after) > 0:
                 outcome = await trio.to_thread.run_sync(change, before, after)
-            failures = await self._restart_bus() if bus_facts(before) != bus_facts(after) else []
-            present = {plan.node_id for plan in after.nodes}
+            failures = (
+                await self._restart_bus()
+                if bus_startup_settings(before) != bus_startup_settings(after)
+                else []
+            )
+            existing = {plan.node_id for plan in after.nodes}
             leaving = [plan for plan in wanted.nodes if plan.is_leaving]
-            if added := [plan for plan in wanted.nodes if plan.node_id not in present]:
+            if added := [plan for plan in wanted.nodes if plan.node_id not in existing]:
                 # Counting both the new and the leaving nodes would evict more than the final shares require.
-                await self._growth.add(
+                await self._membership.add(
                     added, memcached_ports=wanted.memcached_ports, defers_shares=bool(leaving)
                 )
             if leaving:
-                await self._growth.remove(leaving, drops_data=bool(given.closed_ports))
+                await self._membership.remove(leaving, drops_data=bool(given.closed_ports))
             if outcome is None:
                 # Use the current config, whose memory shares include the new nodes.
                 outcome = await trio.to_thread.run_sync(change, before, self._config)
-            failures += await self._restarts.restart_each(outcome.to_restart)
+            failures += await self._restarter.restart_each(outcome.to_restart)
             problems = [*outcome.problems, *failures]
-            self._missed.note(outcome.missed)
-            if not outcome.missed:
-                problems += await self._missed.hand_on()
+            self._settings_retrier.record(outcome.unapplied_settings)
+            if not outcome.unapplied_settings:
+                problems += await self._settings_retrier.retry_once()
         restarted = 0 if failures else len(outcome.to_restart)
-        has_failed = outcome.is_refused or bool(failures)
+        has_failed = outcome.settings_rejected or bool(failures)
         return {"t": "Done", "problems": problems, "has_failed": has_failed, "restarted": restarted}
 
-    async def _share_anew(self, before: ClusterConfig) -> None:
+    async def _rebalance_memory(self, before: ClusterConfig) -> None:
         """Redistribute `--cache` after nodes were added or removed. `before` is the previous config."""
         if not before.cache:
             return
-        change = partial(change_running, self._directory, before, self._config)
+        change = partial(apply_to_running_nodes, self._directory, before, self._config)
         outcome = await trio.to_thread.run_sync(change)
         for problem in outcome.problems:
             log.warning("%s", problem)
-        self._missed.note(outcome.missed)
+        self._settings_retrier.record(outcome.unapplied_settings)
 
     async def _wait(self, without_pids: object) -> dict[str, Any]:
         if not isinstance(without_pids, list):
@@ -424,9 +436,9 @@ class SupervisorRun:
         with trio.move_on_after(start_timeout_s(len(self._config.nodes))) as scope:
             await self._tree.wait_serving(without_pids=without_pids)
         if scope.cancelled_caught:
-            raise self._coming_up.error()
+            raise self._startup.error()
         return {"t": "Done"}
 
     async def report(self) -> ClusterReport:
         """Return a report on the current state of the cluster."""
-        return await self._survey.report(measures_usage=self._serving)
+        return await self._reporter.report(measures_usage=self._serving)

@@ -14,7 +14,7 @@ from pycluster.supervisor.processes.fork_requests import bus_request, node_reque
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.processes.process import stop_all
-from pycluster.supervisor.processes.stopping import leave_for_next_run
+from pycluster.supervisor.processes.stopping import stage_restart_snapshot
 from pycluster.supervisor.tree.children import Child
 
 log = logging.getLogger(__name__)
@@ -32,34 +32,34 @@ class Starter:
         self.prepare_bus: Callable[[], None] | None = None
         """Called once before the next bus starts, while no bus is running."""
 
-    async def settle(self) -> None:
+    async def wait_idle(self) -> None:
         """Wait until no process is being started."""
         while self._pending:
             await self._done.wait()
 
-    async def adopt(self, each: Child, config: ClusterConfig) -> bool:
+    async def adopt(self, child: Child, config: ClusterConfig) -> bool:
         """Adopt a child's running process, and return True if there is one. A bus with outdated settings is
         stopped instead.
         """
-        if each.plan is None:
-            each.identity = adoption.living_bus(self._directory)
-            if each.identity is None or adoption.bus_follows(self._directory, config):
-                return each.identity is not None
+        if child.plan is None:
+            child.identity = adoption.running_bus(self._directory)
+            if child.identity is None or adoption.bus_is_current(self._directory, config):
+                return child.identity is not None
             log.info("restarting the bus to apply its new settings")
-            await trio.to_thread.run_sync(stop_all, [each.identity])
+            await trio.to_thread.run_sync(stop_all, [child.identity])
             return False
-        living = adoption.living_node(self._directory, each.plan)
-        each.identity = living.identity if living else None
-        each.run_id = living.run_id if living else ""
-        return living is not None
+        running = adoption.running_node(self._directory, child.plan)
+        child.identity = running.identity if running else None
+        child.run_id = running.run_id if running else ""
+        return running is not None
 
-    async def fork(self, each: Child, config: ClusterConfig, *, nodes_count: int) -> ProcessIdentity:
+    async def fork(self, child: Child, config: ClusterConfig, *, nodes_count: int) -> ProcessIdentity:
         """Start a process for a child on a host with `nodes_count` nodes. Raises `StartError` or
         `OSError`.
         """
         self._pending += 1
         try:
-            if each.plan is None:
+            if child.plan is None:
                 # The bus learns the membership only from its state file.
                 prepare, self.prepare_bus = self.prepare_bus, None
                 if prepare is not None:
@@ -70,12 +70,12 @@ class Starter:
                 )
             if self._directory.config_file.exists():
                 # The node's directory may have been deleted. The node then resyncs from its shard.
-                self._directory.node_directory(each.plan).mkdir(parents=True, exist_ok=True)
-            if each.leaves_dump:
-                leave_for_next_run(self._directory.node_directory(each.plan), config)
-                each.leaves_dump = False
-            sockets = self._sockets.descriptors(config.ports_before(each.plan.plain_port))
-            request = node_request(self._directory, config, each.plan, each.run_id, nodes_count=nodes_count)
+                self._directory.node_directory(child.plan).mkdir(parents=True, exist_ok=True)
+            if child.has_restart_snapshot:
+                stage_restart_snapshot(self._directory.node_directory(child.plan), config)
+                child.has_restart_snapshot = False
+            sockets = self._sockets.descriptors(config.client_ports(child.plan.plain_port))
+            request = node_request(self._directory, config, child.plan, child.run_id, nodes_count=nodes_count)
             return await self._forker.fork(request, sockets)
         finally:
             self._pending -= 1

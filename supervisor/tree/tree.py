@@ -16,27 +16,27 @@ from pycluster.supervisor.directory.state import has_other_hosts
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.links.probe import Target
 from pycluster.supervisor.processes.forker import Forker
-from pycluster.supervisor.processes.metrics import MetricsKeeper
+from pycluster.supervisor.processes.metrics import MetricsManager
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.processes.process import stop_all
-from pycluster.supervisor.processes.relay import RelayKeeper
+from pycluster.supervisor.processes.relay import RelayManager
 from pycluster.supervisor.processes.stopping import (
-    end_without_saving,
-    have_saved,
+    enable_save_on_sigterm,
+    shutdown_nosave,
     stop_nodes,
-    unsaved,
+    unsaved_data_message,
 )
 from pycluster.supervisor.tree.bus_link import BusLink
-from pycluster.supervisor.tree.children import Child, Happening, Listener, State
-from pycluster.supervisor.tree.ending import ask_to_restart
-from pycluster.supervisor.tree.keeper import Keeper
+from pycluster.supervisor.tree.children import Child, ChildEvent, Listener, State
+from pycluster.supervisor.tree.ending import shut_down_for_restart
+from pycluster.supervisor.tree.keeper import ChildManager
 from pycluster.supervisor.tree.starter import Starter
 
 log = logging.getLogger(__name__)
 
 BUS_NAME = "bus"
 # The longest wait for the supervising tasks to notice processes that are known to have exited.
-ENDS_WAIT_S = 1.0
+EXIT_NOTICE_TIMEOUT_S = 1.0
 
 
 class ProcessTree:
@@ -54,15 +54,15 @@ class ProcessTree:
         self.directory = directory
         self.config = config
         self.bus = Child(name=BUS_NAME, plan=None)
-        self.nodes = tuple(Child(name=plan.name, plan=plan) for plan in config.staying_nodes)
+        self.nodes = tuple(Child(name=plan.name, plan=plan) for plan in config.active_nodes)
         self._forker = forker
-        self._helpers = (RelayKeeper(directory, forker, sockets), MetricsKeeper(directory, forker))
+        self._helpers = (RelayManager(directory, forker, sockets), MetricsManager(directory, forker))
         for helper in self._helpers:
-            helper.follow(config)
-        self._link = BusLink(directory.bus_socket, on_connect=self._bus_serves)
+            helper.apply_config(config)
+        self._link = BusLink(directory.bus_socket, on_connect=self._on_bus_connected)
         self._added: list[Child] = []
         self._starter = Starter(directory, forker, sockets)
-        self._keeper = Keeper(
+        self._children = ChildManager(
             directory, config, forker, self._starter, self._link, listener, self.wait_serving
         )
 
@@ -75,10 +75,10 @@ class ProcessTree:
             for helper in self._helpers:
                 tasks.start_soon(helper.run)
             # Start the bus first, so that it is listening when the nodes come up.
-            tasks.start_soon(self._keeper.keep, self.bus)
-            await self.bus.filled.wait()
+            tasks.start_soon(self._children.supervise, self.bus)
+            await self.bus.spawned.wait()
             for each in self.nodes:
-                tasks.start_soon(self._keeper.keep, each)
+                tasks.start_soon(self._children.supervise, each)
 
     async def wait_serving(
         self, plans: Collection[NodePlan] = (), *, without_pids: Container[int] = ()
@@ -89,64 +89,64 @@ class ProcessTree:
         """
         node_ids = {plan.node_id for plan in plans}
         while not all(
-            each.serves.is_set() and not (each.identity and each.identity.pid in without_pids)
+            each.serving.is_set() and not (each.identity and each.identity.pid in without_pids)
             for each in self.nodes
             if not plans or (each.plan and each.plan.node_id in node_ids)
         ):
-            await self._keeper.wait_changed()
+            await self._children.wait_changed()
 
     @property
-    def serves(self) -> bool:
+    def is_serving(self) -> bool:
         """True if every node is currently serving."""
-        return all(each.serves.is_set() for each in self.nodes)
+        return all(each.serving.is_set() for each in self.nodes)
 
     @property
     def is_loading(self) -> bool:
         """True if any node is known to be loading its data, which can take arbitrarily long."""
         return any(each.is_loading for each in self.nodes)
 
-    def follow(self, config: ClusterConfig) -> None:
-        """Use this config for all processes started from now on. New nodes are started by `grow`."""
+    def apply_config(self, config: ClusterConfig) -> None:
+        """Use this config for all processes started from now on. New nodes are started by `start_added_nodes`."""
         known = {each.plan.node_id for each in self.nodes if each.plan}
-        plans = (plan for plan in config.staying_nodes if plan.node_id not in known)
+        plans = (plan for plan in config.active_nodes if plan.node_id not in known)
         self._added += (added := [Child(name=plan.name, plan=plan) for plan in plans])
         self.config, self.nodes = config, (*self.nodes, *added)
         for helper in self._helpers:
-            helper.follow(config)
-        self._keeper.config, self._keeper.nodes_count = config, len(self.nodes)
+            helper.apply_config(config)
+        self._children.config, self._children.nodes_count = config, len(self.nodes)
 
     async def remove(self, node_ids: Collection[str]) -> None:
         """Stop the processes of nodes that have left the cluster, without saving their data."""
         leaving = [each for each in self.nodes if each.plan and each.plan.node_id in node_ids]
         for each in leaving:
-            each.left.set()
+            each.removed.set()
         for node_id in node_ids:
             self._link.forget(node_id)
         for each in leaving:
             while each.state is not State.STOPPED:
                 if each.plan is None or each.identity is None:
-                    await self._keeper.wait_changed()
+                    await self._children.wait_changed()
                     continue
-                target = Target.to(self.config, each.plan)
-                await trio.to_thread.run_sync(end_without_saving, target, each.identity)
-                await each.ended.wait()
+                target = Target.for_local_node(self.config, each.plan)
+                await trio.to_thread.run_sync(shutdown_nosave, target, each.identity)
+                await each.exited.wait()
         self.nodes = tuple(each for each in self.nodes if each not in leaving)
-        self._keeper.nodes_count = len(self.nodes)
+        self._children.nodes_count = len(self.nodes)
 
     def open_ports(self, config: ClusterConfig) -> None:
         """Listen on the plain ports of this config. Raises `InputError`."""
         self._sockets.open(self.directory, config)
 
-    def grow(self) -> None:
+    def start_added_nodes(self) -> None:
         """Start the newly added nodes, which the bus must already know."""
         added, self._added = self._added, []
         for each in added:
-            self._tasks.start_soon(self._keeper.keep, each)
+            self._tasks.start_soon(self._children.supervise, each)
 
-    async def restart(self, node: Child, *, is_alone: bool = False, is_forced: bool = False) -> None:
+    async def restart(self, node: Child, *, has_no_replica: bool = False, is_forced: bool = False) -> None:
         """Restart a node gracefully, and wait until the new process serves.
 
-        `is_alone` means that no other node can take over. With `is_forced`, data that no other node has is
+        `has_no_replica` means that no other node can take over. With `is_forced`, data that no other node has is
         discarded instead of saved.
 
         Raises:
@@ -155,13 +155,18 @@ class ProcessTree:
         """
         before = node.identity
         if node.plan is not None and before is not None and before.is_alive():
-            await ask_to_restart(
-                self.directory, self.config, node, node.plan, is_alone=is_alone, is_forced=is_forced
+            await shut_down_for_restart(
+                self.directory,
+                self.config,
+                node,
+                node.plan,
+                has_no_replica=has_no_replica,
+                is_forced=is_forced,
             )
             await self._stop_nodes([node])
         await self._wait_replaced(node, before)
 
-    async def wait_able(self) -> None:
+    async def wait_fork_server_ready(self) -> None:
         """Wait until the fork server is ready. Raises `StartError` if processes cannot be started at all."""
         await self._forker.wait_ready()
 
@@ -172,15 +177,15 @@ class ProcessTree:
         """
         before, self._starter.prepare_bus = self.bus.identity, prepare
         if before is not None:
-            self.bus.restart_wanted = True
+            self.bus.restart_requested = True
             await trio.to_thread.run_sync(stop_all, [before])
         await self._wait_replaced(self.bus, before)
 
     async def _wait_replaced(self, each: Child, before: ProcessIdentity | None) -> None:
-        while not each.serves.is_set() or each.identity in (None, before):
-            if each.left.is_set():
+        while not each.serving.is_set() or each.identity in (None, before):
+            if each.removed.is_set():
                 raise StartError(f"{each.name} has left the cluster")
-            await self._keeper.wait_changed()
+            await self._children.wait_changed()
 
     async def stop(self) -> list[str]:
         """Stop all processes gracefully, without restarting them.
@@ -190,25 +195,25 @@ class ProcessTree:
 
         Returns a message for each node that did not exit cleanly.
         """
-        self._keeper.is_stopping = True
-        goes_on = await trio.to_thread.run_sync(has_other_hosts, self.directory)
-        if not goes_on:
+        self._children.is_stopping = True
+        is_multi_host = await trio.to_thread.run_sync(has_other_hosts, self.directory)
+        if not is_multi_host:
             # Nodes may have been signalled directly too. Mark the full shutdown, so that they do not save
             # their data for a restart.
             create_shutdown_marker(self.directory.path)
-        await self._starter.settle()
+        await self._starter.wait_idle()
         bus = [] if self.bus.identity is None else [self.bus.identity]
-        if goes_on:
+        if is_multi_host:
             problems = await self._stop_nodes(self.nodes)
             await self._stop_helpers()
             await trio.to_thread.run_sync(stop_all, bus)
             return problems
         await trio.to_thread.run_sync(stop_all, bus)
         await self._stop_helpers()
-        if self.config.was_made_to_forget:
-            await trio.to_thread.run_sync(have_saved, self.directory, self.config)
+        if self.config.has_legacy_no_persistence:
+            await trio.to_thread.run_sync(enable_save_on_sigterm, self.directory, self.config)
         problems = await self._stop_nodes(self.nodes)
-        if not self.config.has_files:
+        if not self.config.has_persistence:
             # A node that was signalled before the full shutdown was marked has left an unwanted restart
             # snapshot.
             for each in self.nodes:
@@ -232,19 +237,19 @@ class ProcessTree:
 
     async def _stop_nodes(self, nodes: Sequence[Child]) -> list[str]:
         alive = {each.plan.node_id: each.identity for each in nodes if each.plan and each.identity}
-        ends = [(each.plan, each, each.ended) for each in nodes if each.plan and each.identity]
+        exits = [(each.plan, each, each.exited) for each in nodes if each.plan and each.identity]
         problems = await trio.to_thread.run_sync(stop_nodes, self.config, alive)
-        with trio.move_on_after(ENDS_WAIT_S):
-            for plan, each, ended in ends:
-                await ended.wait()
-                if problem := unsaved(self.directory, self.config, plan, each.exit_status):
+        with trio.move_on_after(EXIT_NOTICE_TIMEOUT_S):
+            for plan, each, exited in exits:
+                await exited.wait()
+                if problem := unsaved_data_message(self.directory, self.config, plan, each.exit_status):
                     problems.append(problem)
         for problem in problems:
             log.error("%s", problem)
         return problems
 
-    def _bus_serves(self) -> None:
+    def _on_bus_connected(self) -> None:
         self.bus.state = State.SERVING
         self.bus.serving_since_ms = clock.monotonic_ms()
-        self.bus.serves.set()
-        self._keeper.tell(self.bus, Happening.SERVING)
+        self.bus.serving.set()
+        self._children.emit(self.bus, ChildEvent.SERVING)

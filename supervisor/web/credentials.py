@@ -8,8 +8,8 @@ import attrs
 import hiredis
 
 from pycluster.runtime.user_lines import DEFAULT_USER
-from pycluster.supervisor.figures.gathering import Question
-from pycluster.supervisor.report.node_replies import ProbeError, pack_words
+from pycluster.supervisor.figures.gathering import Query
+from pycluster.supervisor.report.node_replies import ProbeError, pack_command
 
 F = TypeVar("F")
 
@@ -34,23 +34,23 @@ class Credentials:
 
 
 class AsUser(Generic[F]):
-    """Runs ``question`` as the user of ``credentials``, or without AUTH if they are None.
+    """Runs ``query`` as the user of ``credentials``, or without AUTH if they are None.
 
     RESET comes first, so nothing remains of the connection's previous user. The result is None if the node
     rejects the credentials.
     """
 
-    def __init__(self, credentials: Credentials | None, question: Question[F]) -> None:
+    def __init__(self, credentials: Credentials | None, query: Query[F]) -> None:
         login: list[tuple[str, ...]] = [("RESET",)]
         if credentials is not None:
             login.append(("AUTH", credentials.name, credentials.password))
         self._login_count = len(login)
-        self._question = question
-        self.request = b"".join(map(pack_words, login)) + question.request
-        self.replies_count = len(login) + question.replies_count
-        self.text_errors = question.text_errors
+        self._query = query
+        self.request = b"".join(map(pack_command, login)) + query.request
+        self.reply_count = len(login) + query.reply_count
+        self.decode_errors = query.decode_errors
 
-    def read(self, replies: Sequence[object]) -> F | None:
+    def parse(self, replies: Sequence[object]) -> F | None:
         """Parse the replies; raises ProbeError if the login fails for a reason other than access control."""
         # After a failed AUTH the remaining commands have run as the default user: discard their replies.
         for reply in replies[: self._login_count]:
@@ -58,7 +58,7 @@ class AsUser(Generic[F]):
                 return None
             if isinstance(reply, hiredis.ReplyError):
                 raise ProbeError(str(reply))
-        return self._question.read(replies[self._login_count :])
+        return self._query.parse(replies[self._login_count :])
 
 
 def is_denial(reply: object) -> bool:

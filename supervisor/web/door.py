@@ -4,23 +4,23 @@ import enum
 from collections.abc import Callable, Sequence
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.figures.gathering import NodeLinks, endpoints
-from pycluster.supervisor.report.node_replies import ProbeError, pack_words
+from pycluster.supervisor.figures.gathering import NodeConnections, endpoints
+from pycluster.supervisor.report.node_replies import ProbeError, pack_command
 from pycluster.supervisor.web.credentials import AsUser, Credentials, is_denial
 
 TIMEOUT_S = 2.0
 
 
-class Verdict(enum.Enum):
+class AuthResult(enum.Enum):
     """The result of an authorization check."""
 
-    ADMITTED = enum.auto()
-    REFUSED = enum.auto()
+    ALLOWED = enum.auto()
+    DENIED = enum.auto()
     UNKNOWN = enum.auto()
     """No node responded."""
 
 
-class Door:
+class BasicAuth:
     """Checks each request with all nodes of this host. Nothing is cached, so a revocation applies at once.
 
     The connections stay open between checks, so that monitoring continues when a node reaches ``maxclients``.
@@ -31,41 +31,41 @@ class Door:
 
     def __init__(self, config: Callable[[], ClusterConfig]) -> None:
         self._config = config
-        self._links = NodeLinks(TIMEOUT_S)
+        self._links = NodeConnections(TIMEOUT_S)
 
-    async def judge(self, authorization: str, *, is_local: bool) -> Verdict:
+    async def authorize(self, authorization: str, *, is_local: bool) -> AuthResult:
         """Authorize a request; ``authorization`` is the header's value, empty if there is none."""
         try:
             credentials = Credentials.parse(authorization)
         except ValueError:
-            return Verdict.REFUSED
+            return AuthResult.DENIED
         is_protected = self._config().settings.get("protected-mode") == "yes"
         if is_protected and not is_local:
             # In protected mode, nodes without a password reject all remote clients.
             anonymous = await self._check(None)
-            if anonymous is not Verdict.REFUSED:
-                return Verdict.REFUSED if anonymous is Verdict.ADMITTED else anonymous
+            if anonymous is not AuthResult.DENIED:
+                return AuthResult.DENIED if anonymous is AuthResult.ALLOWED else anonymous
         return await self._check(credentials)
 
-    async def _check(self, credentials: Credentials | None) -> Verdict:
+    async def _check(self, credentials: Credentials | None) -> AuthResult:
         """A page combines the data of all nodes, so every node that answers must grant access."""
-        question = AsUser(credentials, _InfoCheck())
+        query = AsUser(credentials, _InfoCheck())
         nodes = endpoints(self._config(), None, as_member=False)
-        answers = await self._links.query(nodes, lambda _plan: question)
-        granted = [answer.figures for answer in answers if not answer.problem]
+        answers = await self._links.query(nodes, lambda _plan: query)
+        granted = [answer.value for answer in answers if not answer.problem]
         if not granted:
-            return Verdict.UNKNOWN
-        return Verdict.ADMITTED if all(granted) else Verdict.REFUSED
+            return AuthResult.UNKNOWN
+        return AuthResult.ALLOWED if all(granted) else AuthResult.DENIED
 
 
 class _InfoCheck:
     """Checks that the connection's user may run INFO. A rule such as ``+info|server`` is not enough."""
 
-    request = pack_words(("INFO", "all"))
-    replies_count = 1
-    text_errors = "replace"
+    request = pack_command(("INFO", "all"))
+    reply_count = 1
+    decode_errors = "replace"
 
-    def read(self, replies: Sequence[object]) -> bool:
+    def parse(self, replies: Sequence[object]) -> bool:
         [reply] = replies
         if not isinstance(reply, str) and not is_denial(reply):
             raise ProbeError(str(reply))

@@ -13,11 +13,11 @@ from pycluster.runtime.limited_log import LimitedLog
 log = logging.getLogger(__name__)
 
 HEAD_BYTES_MAX = 16 * 1024
-READERS_MAX = 32
+CONNECTIONS_MAX = 32
 """The maximum number of concurrent connections. The oldest is closed to admit a new one."""
-IDLE_S = 120.0
+IDLE_TIMEOUT_S = 120.0
 """The idle timeout between two requests on a connection."""
-SEND_S = 10.0
+SEND_TIMEOUT_S = 10.0
 """The timeout for sending a response."""
 
 
@@ -57,30 +57,30 @@ class HttpServer:
 
     def __init__(self, respond: Callable[[Request], Awaitable[Response]]) -> None:
         self._respond = respond
-        self._readers: dict[int, trio.CancelScope] = {}
+        self._connections: dict[int, trio.CancelScope] = {}
         self._count = 0
-        self._complaints = LimitedLog(log)
+        self._limited_log = LimitedLog(log)
 
     async def serve(self, stream: trio.abc.Stream, *, is_local: bool) -> None:
         """Serve one connection until the client disconnects or the connection is dropped."""
-        while len(self._readers) >= READERS_MAX:
-            self._readers.pop(next(iter(self._readers))).cancel()
+        while len(self._connections) >= CONNECTIONS_MAX:
+            self._connections.pop(next(iter(self._connections))).cancel()
         self._count += 1
-        number = self._count
+        connection_id = self._count
         with trio.CancelScope() as scope:
-            self._readers[number] = scope
+            self._connections[connection_id] = scope
             connection = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
             try:
-                while await self._answer_next(stream, connection, is_local=is_local):
+                while await self._handle_next_request(stream, connection, is_local=is_local):
                     connection.start_next_cycle()
             except trio.BrokenResourceError:
                 log.debug("an HTTP client disconnected")
             except trio.TooSlowError:
-                self._complaints.warning("closed the connection of an HTTP client that stopped reading")
+                self._limited_log.warning("closed the connection of an HTTP client that stopped reading")
             finally:
-                self._readers.pop(number, None)
+                self._connections.pop(connection_id, None)
 
-    async def _answer_next(
+    async def _handle_next_request(
         self, stream: trio.abc.Stream, connection: h11.Connection, *, is_local: bool
     ) -> bool:
         """Read one request and send its response. Return True if the connection can be reused."""
@@ -93,14 +93,14 @@ class HttpServer:
             if not isinstance(connection.next_event(), h11.EndOfMessage):
                 response = _final_error(HTTPStatus.BAD_REQUEST, "a request must not have a body")
             elif head.method in (b"GET", b"HEAD"):
-                response = await self._response_to(_request_of(head, is_local=is_local))
+                response = await self._response_to(_to_request(head, is_local=is_local))
             else:
                 response = Response(status=HTTPStatus.METHOD_NOT_ALLOWED, headers={"Allow": "GET, HEAD"})
         except h11.RemoteProtocolError as exc:
             # h11's message quotes the request, which may contain a password.
             text = f"expected an HTTP/1.1 request of at most {HEAD_BYTES_MAX} bytes"
             response = _final_error(HTTPStatus(exc.error_status_hint), text)
-        with trio.fail_after(SEND_S):
+        with trio.fail_after(SEND_TIMEOUT_S):
             await stream.send_all(response.encode(connection, with_body=with_body))
         return connection.our_state is h11.DONE and connection.their_state is h11.DONE
 
@@ -111,15 +111,15 @@ class HttpServer:
         try:
             return await self._respond(request)
         except Exception as exc:
-            self._complaints.warning("request for %r failed: %r", request.path, exc)
+            self._limited_log.warning("request for %r failed: %r", request.path, exc)
             return Response(
                 status=HTTPStatus.INTERNAL_SERVER_ERROR, body=b"internal error; see metrics.log\n"
             )
 
 
 async def _read_head(stream: trio.abc.Stream, connection: h11.Connection) -> h11.Request | None:
-    """Read the next request line and headers; None if the client disconnects or exceeds ``IDLE_S``."""
-    with trio.move_on_after(IDLE_S):
+    """Read the next request line and headers; None if the client disconnects or exceeds ``IDLE_TIMEOUT_S``."""
+    with trio.move_on_after(IDLE_TIMEOUT_S):
         while (event := connection.next_event()) is h11.NEED_DATA:
             # h11 limits only incomplete heads, so never buffer enough to complete an oversized one.
             capacity = HEAD_BYTES_MAX - len(connection.trailing_data[0])
@@ -132,7 +132,7 @@ async def _read_head(stream: trio.abc.Stream, connection: h11.Connection) -> h11
     return None
 
 
-def _request_of(head: h11.Request, *, is_local: bool) -> Request:
+def _to_request(head: h11.Request, *, is_local: bool) -> Request:
     return Request(
         method=head.method.decode("ascii"),
         path=head.target.decode("latin-1").partition("?")[0],

@@ -199,7 +199,7 @@ def test_hung_nodes_are_in_the_event_list(line: CommandLine) -> None:
     wait_until(lambda: bool(load_cluster_map(line.directory).shards[0].in_sync_set), "an in-sync replica")
     primary, replica = line.config.nodes
     processes = {
-        name: node.identity for name, node in adoption.living_nodes(line.directory, line.config).items()
+        name: node.identity for name, node in adoption.running_nodes(line.directory, line.config).items()
     }
     try:
         for plan in (primary, replica):

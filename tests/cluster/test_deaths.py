@@ -12,7 +12,7 @@ from support.command_line import COMMAND_TIMEOUT_S, CommandLine
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.links import control
-from pycluster.supervisor.processes.process import wait_ended
+from pycluster.supervisor.processes.process import wait_for_exit
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 Up = Callable[..., int]
@@ -20,7 +20,7 @@ Up = Callable[..., int]
 
 def _kill(identity: ProcessIdentity) -> None:
     assert identity.send_signal(signal.SIGKILL)
-    assert wait_ended([identity], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
+    assert wait_for_exit([identity], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
 
 
 def _nursery_of(supervisor: ProcessIdentity) -> ProcessIdentity:
@@ -67,7 +67,7 @@ def test_a_killed_supervisor_disturbs_no_client_and_the_next_one_adopts(
 ) -> None:
     port = up()
     before = command_line.pids()
-    bus = adoption.living_bus(command_line.directory)
+    bus = adoption.running_bus(command_line.directory)
     with redis.RedisCluster(host="127.0.0.1", port=port) as client:
         client.set("key", "value")
         _kill(command_line.supervisor)
@@ -76,7 +76,7 @@ def test_a_killed_supervisor_disturbs_no_client_and_the_next_one_adopts(
         command_line.succeed("up", "--detach")
         assert client.get("key") == b"other"
     assert command_line.pids() == before
-    assert adoption.living_bus(command_line.directory) == bus
+    assert adoption.running_bus(command_line.directory) == bus
     assert command_line.status()["state"] == "ok"
 
 
@@ -115,25 +115,25 @@ def test_status_and_down_work_without_a_supervisor(up: Up, command_line: Command
     assert "no supervisor" in shown.stdout
     assert "supervisor: there is none" in examined.stdout
     assert "stopped" in command_line.succeed("down")
-    assert adoption.living_nodes(command_line.directory, command_line.config) == {}
-    assert adoption.living_bus(command_line.directory) is None
+    assert adoption.running_nodes(command_line.directory, command_line.config) == {}
+    assert adoption.running_bus(command_line.directory) is None
 
 
 def test_a_killed_bus_comes_back_while_nodes_serve(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()
-    bus = adoption.living_bus(command_line.directory)
+    bus = adoption.running_bus(command_line.directory)
     assert bus is not None
     with redis.RedisCluster(host="127.0.0.1", port=port) as client:
         _kill(bus)
         assert client.set("key", "value")
         _wait_serving(command_line, bus.pid)
     assert command_line.pids() == before
-    successor = adoption.living_bus(command_line.directory)
+    successor = adoption.running_bus(command_line.directory)
     assert successor is not None
     assert successor != bus
     assert successor.send_signal(signal.SIGSTOP)
-    assert wait_ended([successor], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
+    assert wait_for_exit([successor], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
 
 
 def test_a_killed_nursery_takes_nobody_with_it_and_is_replaced(up: Up, command_line: CommandLine) -> None:

@@ -15,9 +15,9 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.files.first_state import STATE_NAME
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.look.examination import examine
+from pycluster.supervisor.look.examination import run_checks
 from pycluster.supervisor.look.findings import Finding
 from pycluster.supervisor.plan.ports import free_port_range
 
@@ -60,7 +60,7 @@ def test_a_directory_without_a_cluster_is_wrong_input(command_line: CommandLine)
 
 def findings(line: CommandLine) -> list[Finding]:
     """One pass of the checks, without the two seconds that `doctor` waits before its second pass."""
-    return examine(line.directory, line.config, lambda command: command_words(command, line.path))
+    return run_checks(line.directory, line.config, lambda command: format_command(command, line.path))
 
 
 def apply_remedy(line: CommandLine, problem: str) -> str:
@@ -92,7 +92,7 @@ def wait_healthy(line: CommandLine) -> None:
 def test_remedies_work_without_a_supervisor(up: Callable[..., int], command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
     command_line.kill_supervisor()
-    replica = adoption.living_node(command_line.directory, command_line.config.nodes[1])
+    replica = adoption.running_node(command_line.directory, command_line.config.nodes[1])
     assert replica is not None
     replica.identity.send_signal(signal.SIGKILL)
     wait_until(lambda: not replica.identity.is_alive(), "the replica has exited")

@@ -17,7 +17,7 @@ from pycluster.client import Cluster, key_slot
 from pycluster.files.history import HISTORY_NAME, FailoverRecord, read_history
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.state import load_cluster_map
-from pycluster.supervisor.links.bus_watch import ask_bus
+from pycluster.supervisor.links.bus_watch import query_bus_status
 from pycluster.supervisor.plan.ports import free_port_range
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
 
@@ -109,7 +109,7 @@ def test_replicas_take_over_while_there_is_no_supervisor(
 def test_a_stopped_primary_is_replaced_and_never_answers_again(
     up: Up, client: Cluster[str], port: int, command_line: CommandLine
 ) -> None:
-    keys, victim = keys_of(port, client), adoption.living_nodes(command_line.directory, command_line.config)
+    keys, victim = keys_of(port, client), adoption.running_nodes(command_line.directory, command_line.config)
     process = victim[node(command_line, port).node_id].identity
     os.kill(process.pid, signal.SIGSTOP)
     assert client.set(keys[0], "value")
@@ -253,7 +253,9 @@ def test_a_primary_and_its_replica_stopped_together_are_waited_for(command_line:
     pids = command_line.pids()
 
     def waits() -> str:
-        return " ".join(each.waits_for for each in trio.run(ask_bus, command_line.directory.bus_socket).waits)
+        return " ".join(
+            each.waits_for for each in trio.run(query_bus_status, command_line.directory.bus_socket).waits
+        )
 
     with redis.Redis(port=port) as client:
         client.set("key", "value")

@@ -10,7 +10,7 @@ import redis
 from support.command_line import CommandLine
 
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.processes.process import wait_ended
+from pycluster.supervisor.processes.process import wait_for_exit
 
 KEYS = 300
 # A file takes more than a second, which no command needs to end.
@@ -34,12 +34,12 @@ def _node(port: int) -> Any:
 
 def _lose_all_processes(command_line: CommandLine) -> None:
     """As in a power cut."""
-    living = adoption.living_nodes(command_line.directory, command_line.config)
+    living = adoption.running_nodes(command_line.directory, command_line.config)
     nodes = [node.identity for node in living.values()]
     command_line.kill_supervisor()
     for node in nodes:
         node.send_signal(signal.SIGKILL)
-    assert wait_ended(nodes, timeout_ms=60_000) == []
+    assert wait_for_exit(nodes, timeout_ms=60_000) == []
 
 
 def test_the_append_only_file_is_whole_when_up_ends(full_port: int, command_line: CommandLine) -> None:

@@ -34,7 +34,7 @@ def test_each_change_is_told_with_its_reason(up: Callable[..., int], command_lin
 
         assert next_line("passage")["reason"] == "started"
 
-        replica = adoption.living_node(command_line.directory, command_line.config.nodes[1])
+        replica = adoption.running_node(command_line.directory, command_line.config.nodes[1])
         assert replica is not None
         replica.identity.send_signal(signal.SIGKILL)
         told = next_line("restart")

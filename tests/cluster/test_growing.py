@@ -71,7 +71,7 @@ def test_a_node_that_was_joining_when_the_supervisor_died_joins_with_the_next(
     before = command_line.config
     command_line.succeed("add-node")
     (name,) = {plan.name for plan in command_line.config.nodes} - {plan.name for plan in before.nodes}
-    supervisor = adoption.living_supervisor(command_line.directory)
+    supervisor = adoption.running_supervisor(command_line.directory)
     assert supervisor is not None
     os.kill(supervisor.pid, signal.SIGKILL)
     command_line.succeed("up", "--detach")

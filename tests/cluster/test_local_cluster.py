@@ -17,7 +17,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.plan.ports import free_port_range
 from pycluster.supervisor.plan.up_options import UpOptions
-from pycluster.supervisor.processes.process import wait_ended
+from pycluster.supervisor.processes.process import wait_for_exit
 
 pytest_plugins = ["pytester"]
 
@@ -89,10 +89,10 @@ def test_the_cluster_ends_when_its_user_is_killed(tmp_path: Path) -> None:
         directory = ClusterDirectory(tmp_path / "data")
         config = directory.load()
         assert config is not None
-        nodes = [node.identity for node in adoption.living_nodes(directory, config).values()]
+        nodes = [node.identity for node in adoption.running_nodes(directory, config).values()]
         assert len(nodes) == 2
         user.kill()
-    assert wait_ended(nodes, timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
+    assert wait_for_exit(nodes, timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
 
 
 def test_fixtures_share_one_cluster_of_the_configured_size(pytester: pytest.Pytester) -> None:

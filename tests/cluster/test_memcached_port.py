@@ -15,7 +15,7 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.supervisor.plan.ports import free_port_range
-from pycluster.supervisor.wording import counted
+from pycluster.supervisor.wording import pluralize
 
 
 def client_of(port: int) -> pymemcache.Client:
@@ -114,7 +114,7 @@ def test_a_port_leads_to_a_plain_ports_database(up: Callable[..., int], command_
         assert f"ports {plain_port} and {port}: unlimited, noeviction\n" in limits
         assert changes == (
             f"memcached 127.0.0.1:{port} (database 2 of port {plain_port}) is served now\n"
-            f"{counted(copies, 'node')} restarted for this: clients have to connect again\n"
+            f"{pluralize(copies, 'node')} restarted for this: clients have to connect again\n"
         )
         assert client_of(port).get("elsewhere") == b"c"
         command_line.succeed("up", "--memcached-port", "0")

@@ -153,13 +153,16 @@ def test_an_error_of_any_name_is_counted(line: CommandLine) -> None:
 
 
 def test_killed_metrics_process_is_restarted(line: CommandLine) -> None:
-    before = adoption.owner(line.directory.metrics_pid_file)
+    before = adoption.lock_holder(line.directory.metrics_pid_file)
     assert before is not None
     before.send_signal(signal.SIGKILL)
 
     def is_replaced() -> bool:
         try:
-            return adoption.owner(line.directory.metrics_pid_file) not in (None, before) and get(line)[0] > 0
+            return (
+                adoption.lock_holder(line.directory.metrics_pid_file) not in (None, before)
+                and get(line)[0] > 0
+            )
         except OSError:
             return False
 
@@ -182,7 +185,7 @@ def test_readers_that_never_read_or_send_nonsense_hold_up_nobody(line: CommandLi
 
 def test_a_node_that_hangs_is_not_up(line: CommandLine) -> None:
     replica = line.config.nodes[1]
-    node = adoption.living_node(line.directory, replica)
+    node = adoption.running_node(line.directory, replica)
     assert node is not None
     is_up = (("instance", f"127.0.0.1:{replica.port}"),)
     node.identity.send_signal(signal.SIGSTOP)
@@ -194,11 +197,11 @@ def test_a_node_that_hangs_is_not_up(line: CommandLine) -> None:
 def test_it_ends_when_its_port_is_taken_back(line: CommandLine) -> None:
     port = line.config.metrics_port
     line.succeed("up", "--metrics-port", "0")
-    wait_until(lambda: adoption.owner(line.directory.metrics_pid_file) is None, "it has ended")
+    wait_until(lambda: adoption.lock_holder(line.directory.metrics_pid_file) is None, "it has ended")
     taken = line.run("up", "--metrics-port", str(line.config.port))
     assert (taken.returncode, "--metrics-port has to be another" in taken.stderr) == (2, True)
     line.succeed("up", "--metrics-port", str(port))
-    wait_until(lambda: adoption.owner(line.directory.metrics_pid_file) is not None, "it is there again")
+    wait_until(lambda: adoption.lock_holder(line.directory.metrics_pid_file) is not None, "it is there again")
 
 
 def test_it_takes_tls_as_the_nodes_do(command_line: CommandLine, tmp_path: Path) -> None:

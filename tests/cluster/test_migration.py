@@ -311,7 +311,7 @@ def test_after_the_end_of_the_bus_the_next_one_moves_the_slots(
     fill(client)
     expected = contents(client)
     first, second = ports(cluster)
-    bus = adoption.living_bus(ClusterDirectory(cluster.directory))
+    bus = adoption.running_bus(ClusterDirectory(cluster.directory))
     assert bus is not None
     transfer = transfer_between(client, first, second, MOVED)
     with SlotTransfer(cluster.directory, (transfer,)) as lost:

@@ -98,11 +98,11 @@ def test_a_running_cluster_takes_over_settings(up: Up, command_line: CommandLine
         settings = _node(node_port, password="secret").config_get("*")
         assert (settings["appendonly"], settings["maxmemory"]) == ("yes", str(50 * 2**20))
     # The bus follows some of them, too, and reads them at its start.
-    bus = adoption.living_bus(command_line.directory)
+    bus = adoption.running_bus(command_line.directory)
     command_line.succeed("up", "--cluster-node-timeout", "1500")
-    assert adoption.living_bus(command_line.directory) not in (None, bus)
+    assert adoption.running_bus(command_line.directory) not in (None, bus)
     assert spec_fields_from_settings(command_line.config.settings)["node_timeout_ms"] == 1_500
-    assert adoption.bus_follows(command_line.directory, command_line.config)
+    assert adoption.bus_is_current(command_line.directory, command_line.config)
     # One that is only read at the start.
     told = command_line.run("up", "--tcp-backlog", "100")
     assert (told.returncode, "restarted for this: clients have to connect again" in told.stderr) == (0, True)
@@ -167,7 +167,7 @@ def _copies_watched(command_line: CommandLine, ports: list[int]) -> Iterator[Non
         while not is_over.is_set():
             before = fewest()
             counted = read_record(directory.bus_pid_file).get("rules", {}).get("ack_replicas", 0)
-            is_there = adoption.living_bus(directory) is not None
+            is_there = adoption.running_bus(directory) is not None
             # Either may have been what the nodes did when the bus was asked.
             seen.add((counted if is_there else 0, max(before, fewest())))
 
@@ -194,5 +194,6 @@ def test_the_bus_never_counts_on_more_copies_than_writes_have(
                 command_line.kill_supervisor()
             command_line.succeed("up", "--ack-replicas", str(count), *([] if is_supervised else ["--detach"]))
             wait_until(
-                lambda: adoption.bus_follows(command_line.directory, command_line.config), "the bus has heard"
+                lambda: adoption.bus_is_current(command_line.directory, command_line.config),
+                "the bus has heard",
             )

@@ -240,7 +240,7 @@ async def test_cut_over_fails_if_the_source_has_been_demoted(start: Start, clust
 def test_single_host_is_backed_up_without_its_supervisor_and_bus(command_line: CommandLine) -> None:
     ports = ("--port", str(free_port()), "--plain-port", str(free_port()))
     command_line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", *ports)
-    bus = adoption.living_bus(command_line.directory)
+    bus = adoption.running_bus(command_line.directory)
     assert bus is not None
     command_line.kill_supervisor()
     assert bus.send_signal(signal.SIGKILL)

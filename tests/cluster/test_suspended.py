@@ -98,7 +98,7 @@ def test_down_does_without_a_supervisor_that_hangs(
 ) -> None:
     up()
     assert command_line.supervisor.send_signal(signal.SIGKILL)
-    monkeypatch.setattr(control, "SILENCE_MAX_S", 0.2)
+    monkeypatch.setattr(control, "HEARTBEAT_TIMEOUT_S", 0.2)
     with running([sys.executable, "-c", HUNG, str(command_line.path)], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == "hangs\n"
@@ -109,6 +109,6 @@ def test_down_does_without_a_supervisor_that_hangs(
 
 
 def _assert_nothing_runs(command_line: CommandLine) -> None:
-    assert adoption.living_supervisor(command_line.directory) is None
-    assert adoption.living_bus(command_line.directory) is None
-    assert adoption.living_nodes(command_line.directory, command_line.config) == {}
+    assert adoption.running_supervisor(command_line.directory) is None
+    assert adoption.running_bus(command_line.directory) is None
+    assert adoption.running_nodes(command_line.directory, command_line.config) == {}

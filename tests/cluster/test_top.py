@@ -30,7 +30,7 @@ def test_it_shows_nodes_and_what_they_do(up: Callable[..., int], command_line: C
 
     # Nobody starts again what dies from now on.
     command_line.kill_supervisor()
-    replica = adoption.living_node(command_line.directory, command_line.config.nodes[1])
+    replica = adoption.running_node(command_line.directory, command_line.config.nodes[1])
     assert replica is not None
     replica.identity.send_signal(signal.SIGKILL)
     wait_until(lambda: not replica.identity.is_alive(), "the replica has ended")

@@ -18,7 +18,7 @@ from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.links import control
 from pycluster.supervisor.plan.ports import free_port_range
 from pycluster.supervisor.renewal.replacement import replace_supervisor
-from pycluster.supervisor.renewal.successor import Successor
+from pycluster.supervisor.renewal.successor import ReexecCommand
 
 Up = Callable[..., int]
 
@@ -39,9 +39,9 @@ def test_down_ends_every_process_and_a_later_up_needs_no_options(up: Up, command
     up()
     before = command_line.status()
     assert "stopped" in command_line.succeed("down")
-    assert adoption.living_supervisor(command_line.directory) is None
-    assert adoption.living_bus(command_line.directory) is None
-    assert adoption.living_nodes(command_line.directory, command_line.config) == {}
+    assert adoption.running_supervisor(command_line.directory) is None
+    assert adoption.running_bus(command_line.directory) is None
+    assert adoption.running_nodes(command_line.directory, command_line.config) == {}
     assert "nothing was running" in command_line.succeed("down")
     command_line.succeed("up", "--detach")
     after = command_line.status()
@@ -64,7 +64,7 @@ def test_a_signal_to_the_foreground_command_stops_all_cleanly(
         rest = list(lines)
         assert process.wait(timeout=COMMAND_TIMEOUT_S) == 0
     assert rest[-1] == "stopped\n"
-    assert adoption.living_nodes(command_line.directory, command_line.config) == {}
+    assert adoption.running_nodes(command_line.directory, command_line.config) == {}
 
 
 def test_an_interrupt_while_it_comes_up_leaves_nothing_behind(command_line: CommandLine) -> None:
@@ -77,8 +77,8 @@ def test_an_interrupt_while_it_comes_up_leaves_nothing_behind(command_line: Comm
         errors = process.communicate(timeout=COMMAND_TIMEOUT_S)[1]
     assert process.returncode == 130
     assert errors.strip() == ""
-    assert adoption.living_nodes(command_line.directory, command_line.config) == {}
-    assert adoption.living_bus(command_line.directory) is None
+    assert adoption.running_nodes(command_line.directory, command_line.config) == {}
+    assert adoption.running_bus(command_line.directory) is None
 
 
 def test_restart_puts_a_new_process_into_the_place(up: Up, command_line: CommandLine) -> None:
@@ -128,11 +128,11 @@ def test_a_cluster_that_is_stopped_while_its_supervisor_is_replaced_stays_down(
 ) -> None:
     up()
     begun, may_go_on = tmp_path / "begun", tmp_path / "may-go-on"
-    usual = Successor.like_this(command_line.path)
+    usual = ReexecCommand.from_current_environment(command_line.path)
     # Between the two programs, nobody holds the lock and nobody answers.
     slow_start = f'touch {begun}; until [ -e {may_go_on} ]; do sleep 0.01; done; exec "$@"'
     slow = attrs.evolve(usual, words=("/bin/sh", "-c", slow_start, "sh", *usual.words))
-    monkeypatch.setattr(Successor, "like_this", lambda _directory: slow)
+    monkeypatch.setattr(ReexecCommand, "from_current_environment", lambda _directory: slow)
     with ThreadPoolExecutor(1) as pool:
         replaced = pool.submit(replace_supervisor, command_line.directory)
         wait_until(begun.exists, "the supervisor has given way")
@@ -153,7 +153,9 @@ def test_down_ends_a_cluster_whose_supervisor_gives_way(up: Up, command_line: Co
         waiting = pool.submit(
             control.request, socket, {"t": "Wait", "without_pids": [*command_line.pids().values()]}
         )
-        control.request(socket, {"t": "GiveWay", **Successor.like_this(command_line.path).to_plain()})
+        control.request(
+            socket, {"t": "GiveWay", **ReexecCommand.from_current_environment(command_line.path).to_plain()}
+        )
         assert "stopped" in command_line.succeed("down")
         with pytest.raises(SupervisorError):
             waiting.result()

@@ -12,7 +12,7 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
-from pycluster.supervisor.look.host_notes import others_needed
+from pycluster.supervisor.look.host_notes import lease_problem
 
 PLAIN_PORT, NEW_PORT = 6379, 6380
 DUMPS = [f"port-{PLAIN_PORT}.rdb", "slots-0-16383.rdb"]
@@ -126,7 +126,7 @@ def test_no_tool_reads_from_a_partitioned_host_in_eventual_mode(
         survivor.line.succeed("up", "--plain-port", str(NEW_PORT))
         survivor.machine.run(lambda: connect(survivor.machine.address, NEW_PORT).set("key", "after-the-cut"))
     wait_until(lambda: len(lost.cluster_map.shards) == 3, "the new shard in the cluster map")
-    wait_until(lambda: not others_needed(lost.line.directory), "a new lease")
+    wait_until(lambda: not lease_problem(lost.line.directory), "a new lease")
     assert NEW_PORT not in lost.line.config.plain_ports
     lost.line.succeed("backup", str(folder / "healed"))
     assert dumps_with(folder / "healed", "after-the-cut") == sorted([*DUMPS, f"port-{NEW_PORT}.rdb"])

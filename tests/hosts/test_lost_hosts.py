@@ -42,8 +42,8 @@ def _mute(lan: Lan, host: Host) -> AbstractContextManager[None]:
 @contextmanager
 def _killed(_lan: Lan, host: Host) -> Iterator[None]:
     directory, config = host.line.directory, host.line.config
-    processes = [host.line.supervisor, adoption.living_bus(directory)]
-    processes += [node.identity for node in adoption.living_nodes(directory, config).values()]
+    processes = [host.line.supervisor, adoption.running_bus(directory)]
+    processes += [node.identity for node in adoption.running_nodes(directory, config).values()]
     for process in processes:
         assert process is not None
         process.send_signal(signal.SIGKILL)

@@ -68,7 +68,7 @@ def test_each_host_serves_the_plain_port_and_one_may_be_lost(lan: Lan, spread: t
         by_memcached = pymemcache.Client((spread[index].machine.address, MEMCACHED_PORT), timeout=30)
         assert by_memcached.get("by") == (str(index - 1).encode() if index else None)
         assert by_memcached.set("by", str(index), noreply=False)
-    relay = adoption.living_relay(others[0].line.directory)
+    relay = adoption.running_relay(others[0].line.directory)
     assert relay is not None
     relay.send_signal(signal.SIGKILL)
     # It comes anew, and waits for the next relay.

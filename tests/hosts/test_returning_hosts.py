@@ -41,7 +41,7 @@ def test_a_host_with_an_old_state_is_heard_and_a_power_cut_of_all_is_survived(
     assert second.node().execute_command("CLUSTER", "FAILOVER")
     wait_until(lambda: second.set("key", "value") == "", "it accepts writes")
     # Its word is needed: nobody else sees how its node ends.
-    (leader,) = adoption.living_nodes(second.line.directory, second.line.config).values()
+    (leader,) = adoption.running_nodes(second.line.directory, second.line.config).values()
     leader.identity.send_signal(signal.SIGKILL)
     wait_until(lambda: "" in [host.set("key", "other") for host in hosts if _is_up(host)], "an owner")
 
@@ -72,7 +72,7 @@ def test_who_goes_on_alone_does_so_with_the_best_copy(hosts: tuple[Host, ...]) -
     wait_for_copies(first, 2)
     # Whoever is named first is behind.
     behind = second.line.config.nodes[0]
-    living = adoption.living_nodes(second.line.directory, second.line.config)
+    living = adoption.running_nodes(second.line.directory, second.line.config)
     living[behind.node_id].identity.send_signal(signal.SIGSTOP)
     node = first.node()
     for number in range(VALUES):
@@ -92,15 +92,15 @@ def test_who_goes_on_alone_does_so_with_the_best_copy(hosts: tuple[Host, ...]) -
 
 def _kill_bus(host: Host) -> None:
     """Its supervisor starts another."""
-    wait_until(lambda: adoption.living_bus(host.line.directory) is not None, "a bus")
-    bus = adoption.living_bus(host.line.directory)
+    wait_until(lambda: adoption.running_bus(host.line.directory) is not None, "a bus")
+    bus = adoption.running_bus(host.line.directory)
     assert bus is not None
     bus.send_signal(signal.SIGKILL)
-    wait_until(lambda: adoption.living_bus(host.line.directory) not in (None, bus), "the next bus")
+    wait_until(lambda: adoption.running_bus(host.line.directory) not in (None, bus), "the next bus")
 
 
 def _is_up(host: Host) -> bool:
-    return bool(adoption.living_nodes(host.line.directory, host.line.config))
+    return bool(adoption.running_nodes(host.line.directory, host.line.config))
 
 
 def _owner(host: Host) -> str:

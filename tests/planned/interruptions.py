@@ -40,6 +40,6 @@ def supervisor_dies(trial: Trial) -> None:
 
 def bus_dies(trial: Trial) -> None:
     """kill -9; the supervisor starts another."""
-    bus = adoption.living_bus(trial.line.directory)
+    bus = adoption.running_bus(trial.line.directory)
     assert bus is not None
     bus.send_signal(signal.SIGKILL)

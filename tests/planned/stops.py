@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from planned.trial import Trial
 
-from pycluster.supervisor.processes.process import wait_ended
+from pycluster.supervisor.processes.process import wait_for_exit
 
 END_S = 60
 
@@ -25,7 +25,9 @@ def end_supervisor(number: signal.Signals) -> Callable[[Trial], None]:
         supervisor = trial.line.supervisor
         with trial.writer.paused():
             supervisor.send_signal(number)
-            assert wait_ended([supervisor], timeout_ms=1_000 * END_S) == [], f"it goes on after {number.name}"
+            assert wait_for_exit([supervisor], timeout_ms=1_000 * END_S) == [], (
+                f"it goes on after {number.name}"
+            )
             if not trial.plan.keeps_over_a_stop:
                 trial.writer.forget()
             trial.line.succeed("up", "--detach")
@@ -40,7 +42,7 @@ def terminate_all(trial: Trial) -> None:
         processes = trial.processes()
         for process in processes:
             process.send_signal(signal.SIGTERM)
-        assert wait_ended(processes, timeout_ms=1_000 * END_S) == [], (
+        assert wait_for_exit(processes, timeout_ms=1_000 * END_S) == [], (
             f"{directory.path} goes on after SIGTERM"
         )
         if not trial.plan.keeps_over_a_stop:

@@ -22,7 +22,7 @@ from pycluster.cluster.slots import key_slot
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.plan.ports import free_port_range
-from pycluster.supervisor.processes.process import wait_ended
+from pycluster.supervisor.processes.process import wait_for_exit
 
 ANSWER_S = 60
 PORTS_TO_GROW = 6
@@ -162,8 +162,8 @@ class Trial:
         directory, config = self.line.directory, self.line.directory.load()
         if config is None:
             return []
-        others = (adoption.living_supervisor(directory), adoption.living_bus(directory))
-        nodes = adoption.living_nodes(directory, config).values()
+        others = (adoption.running_supervisor(directory), adoption.running_bus(directory))
+        nodes = adoption.running_nodes(directory, config).values()
         return [process for process in (*others, *(node.identity for node in nodes)) if process]
 
     def kill_all(self) -> None:
@@ -171,7 +171,7 @@ class Trial:
         processes = self.processes()
         for process in processes:
             process.send_signal(signal.SIGKILL)
-        assert wait_ended(processes, timeout_ms=1_000 * ANSWER_S) == []
+        assert wait_for_exit(processes, timeout_ms=1_000 * ANSWER_S) == []
 
     # Whom they do it to.
 

@@ -14,7 +14,7 @@ from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.processes.process import wait_ended
+from pycluster.supervisor.processes.process import wait_for_exit
 
 # More than any command takes that goes wrong by itself.
 COMMAND_TIMEOUT_S = 150
@@ -77,12 +77,12 @@ class CommandLine:
         """End the supervisor as a crash would, and nobody else."""
         supervisor = self.supervisor
         assert supervisor.send_signal(signal.SIGKILL)
-        assert wait_ended([supervisor], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
+        assert wait_for_exit([supervisor], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
 
     @property
     def supervisor(self) -> ProcessIdentity:
         """The living supervisor."""
-        identity = adoption.living_supervisor(self.directory)
+        identity = adoption.running_supervisor(self.directory)
         assert identity is not None
         return identity
 

@@ -25,7 +25,7 @@ class BuiltLine(CommandLine):
 
 def builds_of_nodes(line: CommandLine) -> set[Path]:
     """Where the engines come from that run: the folders of their checkouts."""
-    nodes = adoption.living_nodes(line.directory, line.config).values()
+    nodes = adoption.running_nodes(line.directory, line.config).values()
     maps = (Path(f"/proc/{node.identity.pid}/maps").read_text().splitlines() for node in nodes)
     engines = {words[-1] for lines in maps for line in lines if (words := line.split())[-1].endswith(".so")}
     return {Path(path).parents[1] for path in engines if "_engine" in Path(path).name}

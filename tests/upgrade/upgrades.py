@@ -21,7 +21,7 @@ from upgrade.programs import BuiltLine, builds_of_nodes
 
 from pycluster.chaos.namespaces import Lan
 from pycluster.chaos.workload import connector
-from pycluster.supervisor.look.versions import left_behind
+from pycluster.supervisor.look.versions import incompatible_nodes
 from pycluster.supervisor.plan.ports import free_port_range
 
 NODES, REPLICAS = 4, 1
@@ -35,7 +35,7 @@ HERE = Path(__file__).resolve().parents[2]
 def test_one_host_changes_its_version_and_back(before: Path, tmp_path: Path, settings: str) -> None:
     old, new, writer = start(before, tmp_path, *SETTINGS[settings])
     try:
-        if left_behind(new.directory, new.config):
+        if incompatible_nodes(new.directory, new.config):
             pytest.skip("nodes of that version cannot be taken over")
         with writer.running():
             for line, build in ((new, HERE), (old, before), (new, HERE)):
@@ -50,7 +50,7 @@ def test_one_host_changes_its_version_and_back(before: Path, tmp_path: Path, set
 def test_nodes_that_cannot_be_taken_over_are_not_and_their_data_is_kept(before: Path, tmp_path: Path) -> None:
     _old, new, writer = start(before, tmp_path)
     try:
-        if not left_behind(new.directory, new.config):
+        if not incompatible_nodes(new.directory, new.config):
             pytest.skip("nodes of that version can be taken over")
         with writer.running():
             with writer.paused():

@@ -18,7 +18,7 @@ from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import make_progress
-from pycluster.supervisor.wording import counted
+from pycluster.supervisor.wording import pluralize
 from pycluster.transfer.ends import (
     URL_WITH_AUTHORITY,
     End,
@@ -100,7 +100,7 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
         raise
     keys = sum(data.keys for data in manifest.data)
     seconds = (clock.monotonic_ms() - began_ms) / 1_000
-    what = f"{counted(keys, 'key')} in {size_bytes / 1e6:.1f} MB"
+    what = f"{pluralize(keys, 'key')} in {size_bytes / 1e6:.1f} MB"
     done = f"wrote {what} to standard output" if place == STREAM else f"wrote {what} to {place}"
     click.echo(f"{done}, took {seconds:.1f} s", err=place == STREAM)
 
@@ -121,7 +121,7 @@ def _cluster(path: Path) -> tuple[dict[int, End], dict[str, Any], Mapping[int, M
     own = {
         port: {
             "settings": config.port_settings.get(port, {}),
-            "is_memcached": port in config.caches_of_memcached,
+            "is_memcached": port in config.memcached_only_ports,
         }
         for port in config.plain_ports
     }

@@ -8,16 +8,16 @@ import attrs
 from pycluster.cluster.charter.setting_changes import ChangeSettings
 from pycluster.runtime.text import split_on_spaces
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, user_name
-from pycluster.supervisor.claiming.checks import check_clients, check_memory_shares, checked_change
+from pycluster.supervisor.claiming.checks import check_maxclients, check_memory_shares, validated_config
 from pycluster.supervisor.claiming.claim import claim
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.links import control
 from pycluster.supervisor.plan.common_change import check_nodes
-from pycluster.supervisor.plan.common_request import change_all
-from pycluster.supervisor.plan.policies import check_none_begins_to_evict, ports_to_keep
-from pycluster.supervisor.plan.side_effects import keeping_jobs
-from pycluster.supervisor.settings.user_rules import changed_user
+from pycluster.supervisor.plan.common_request import change_cluster_wide
+from pycluster.supervisor.plan.policies import check_no_new_eviction, ports_needing_noeviction
+from pycluster.supervisor.plan.side_effects import preserve_noeviction
+from pycluster.supervisor.settings.user_rules import apply_user_rules
 from pycluster.transfer.backup.kept_settings import Settings
 
 
@@ -27,16 +27,18 @@ def check_change(path: Path, settings: Settings) -> None:
     """
     directory, config = open_cluster(path)
     options = settings.options()
-    after = checked_change(directory, config, options)
-    check_none_begins_to_evict(config, after, but=(*settings.restored_ports, *ports_to_keep(config, after)))
+    after = validated_config(directory, config, options)
+    check_no_new_eviction(
+        config, after, exempt=(*settings.restored_ports, *ports_needing_noeviction(config, after))
+    )
     # `up` runs these checks too, but only after the keys have been restored, and never in a dry run.
-    options, _kept = keeping_jobs(directory, config, after, options)
+    options, _kept = preserve_noeviction(directory, config, after, options)
     check_memory_shares(directory, config, options.applied_to(directory, config))
     if after.settings.get("maxclients") != config.settings.get("maxclients"):
-        check_clients(directory, after)
+        check_maxclients(directory, after)
     if common := {name: value for name, value in settings.shared.items() if name in config.common}:
         check_nodes(directory, before_and_after(path, settings)[1], list(common))
-    with control.supervisor_needed(path, "its users and settings cannot be changed"):
+    with control.require_supervisor(path, "its users and settings cannot be changed"):
         control.request(directory.control_socket, {"t": "Ping"})
 
 
@@ -46,7 +48,7 @@ def before_and_after(path: Path, settings: Settings) -> tuple[ClusterConfig, Clu
     """
     directory, config = open_cluster(path)
     options = settings.options()
-    options, _kept = keeping_jobs(directory, config, options.applied_to(directory, config), options)
+    options, _kept = preserve_noeviction(directory, config, options.applied_to(directory, config), options)
     # Cluster-wide settings override this host's settings, so they are updated too.
     common = {
         name: attrs.evolve(each, value=options.settings.get(name, each.value))
@@ -64,7 +66,7 @@ def has_user_file(path: Path) -> bool:
 def stored_user(line: str) -> str:
     """Return a user's line as `acl set` would store it; raises `InputError` for an invalid rule."""
     name, *rules = split_on_spaces(line)
-    return changed_user({}, name, ["reset", *rules])
+    return apply_user_rules({}, name, ["reset", *rules])
 
 
 def give_users(path: Path, users: Sequence[str]) -> list[str]:
@@ -75,7 +77,7 @@ def give_users(path: Path, users: Sequence[str]) -> list[str]:
     """
     directory, _config = open_cluster(path)
     given = {USER_SETTING_PREFIX + user_name(line): stored_user(line).partition(" ")[2] for line in users}
-    return change_all(directory, lambda common: ChangeSettings(since=common.version, given=given))
+    return change_cluster_wide(directory, lambda common: ChangeSettings(since=common.version, given=given))
 
 
 def change_cluster(path: Path, settings: Settings) -> None:
@@ -86,4 +88,4 @@ def change_cluster(path: Path, settings: Settings) -> None:
     """
     if settings.names:
         directory, _config = open_cluster(path)
-        claim(directory, settings.options(), may_be_up=True)
+        claim(directory, settings.options(), allow_running=True)

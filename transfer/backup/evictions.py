@@ -1,7 +1,12 @@
 """Checks whether a backup's settings would expose the target's keys to eviction. No I/O."""
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.directory.node_settings import NOEVICTION, POLICY, policy_of, settings_of
+from pycluster.supervisor.directory.node_settings import (
+    NOEVICTION,
+    POLICY,
+    effective_settings,
+    eviction_policy,
+)
 
 _PROTECT = "eviction-protect"
 
@@ -16,7 +21,7 @@ def why_exposed(before: ClusterConfig, after: ClusterConfig, port: int, running_
         running_policy: a primary's live policy, which CONFIG SET may have changed. Empty uses the configured
             policy.
     """
-    old, new = policy_of(before, port), policy_of(after, port)
+    old, new = eviction_policy(before, port), eviction_policy(after, port)
     was_protected, protected = (_settings(each, port).get(_PROTECT, "").split() for each in (before, after))
     if new == NOEVICTION or "*" in protected:
         return ""
@@ -43,7 +48,7 @@ def changes_eviction(before: ClusterConfig, after: ClusterConfig, port: int) -> 
 
 
 def _settings(config: ClusterConfig, port: int) -> dict[str, str]:
-    return settings_of(config, NodePlan(node_id="", port=0, plain_port=port))
+    return effective_settings(config, NodePlan(node_id="", port=0, plain_port=port))
 
 
 def _reach(policy: str) -> int:

@@ -5,12 +5,12 @@ from collections.abc import Iterable, Mapping
 import attrs
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.plan.common_change import OF_ONE_HOST
+from pycluster.supervisor.plan.common_change import PER_HOST_PREFIXES
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.settings.settings import SECRETS, STOP_WRITES
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 
-_BOUND_BEGINNINGS = (*OF_ONE_HOST, "slave-announce-", "unixsocket", "socket-")
+_BOUND_BEGINNINGS = (*PER_HOST_PREFIXES, "slave-announce-", "unixsocket", "socket-")
 _BOUND_LAST_WORDS = frozenset(
     {"aclfile", "appenddirname", "appendfilename", "dir", "file", "logfile", "pidfile", "port"}
 )

@@ -11,7 +11,7 @@ from pycluster.runtime.secret_settings import client_password
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import make_progress
-from pycluster.supervisor.wording import counted
+from pycluster.supervisor.wording import pluralize
 from pycluster.transfer.ends import URL_WITH_AUTHORITY, end_of_url, name_of_end
 from pycluster.transfer.options import OnePlaceCommand, refuse_url
 
@@ -157,7 +157,7 @@ def _restore(backup: "Backup", plan: "RestorePlan") -> None:
             if counts.restored and not plan.is_dry:
                 done = _how_far(counts.restored, is_kept=run.is_kept)
             if counts.unconfirmed and not plan.is_dry:
-                unknown = f"{counted(counts.unconfirmed, 'key')} may have been written without confirmation"
+                unknown = f"{pluralize(counts.unconfirmed, 'key')} may have been written without confirmation"
                 done = f"{done}; {unknown}" if counts.restored else unknown
             if isinstance(exc, KeyboardInterrupt):
                 click.echo(f"{reason}: {done}", err=True)

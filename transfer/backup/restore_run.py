@@ -15,7 +15,7 @@ from pycluster.runtime.text import split_on_spaces
 from pycluster.runtime.user_lines import user_name
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.wording import counted, few, listed
+from pycluster.supervisor.wording import join_truncated, join_with_and, pluralize
 from pycluster.transfer.backup.belongings import (
     load_functions,
     set_users,
@@ -147,25 +147,25 @@ class RestoreRun:
                     self._evicted += max(state.evicted_since(before[port]), 0)
         self._say(describe(self.counts, is_dry=plan.is_dry))
         if plan.patterns and self.counts.done == self.counts.others:
-            self._say(f"no key in the backup matches {listed([repr(each) for each in plan.patterns])}")
+            self._say(f"no key in the backup matches {join_with_and([repr(each) for each in plan.patterns])}")
         if repeated := self._restoring.repeated:
             self._say(
-                f"a target server restarted or failed over: {counted(repeated, 'key')} "
+                f"a target server restarted or failed over: {pluralize(repeated, 'key')} "
                 f"{'was' if repeated == 1 else 'were'} restored again"
             )
         would = "would be " if plan.is_dry else ""
         if functions := [name for each in restored for name in each.functions]:
-            self._say(f"function libraries {would}restored: {few(functions)}")
+            self._say(f"function libraries {would}restored: {join_truncated(functions)}")
         if users:
             names = [user_name(line) for line in users]
-            self._say(f"users {would}restored: {few(names)}")
+            self._say(f"users {would}restored: {join_truncated(names)}")
 
     @property
     def refusal(self) -> str:
         """Why the target lacks some keys or users after a completed run, or "" if nothing is missing."""
         problems = [*self._failures]
         if count := self.counts.refused:
-            names = few(self._restoring.refusals)
+            names = join_truncated(self._restoring.refusals)
             problems.append(
                 f"the target's version is too old for some keys ({count}), which were not restored: {names}"
             )
@@ -283,7 +283,9 @@ class RestoreRun:
             self._failures.append(f"user {name} cannot be restored: {problem}")
             return ""
         if removed:
-            self.warnings.append(f"user {name}: skipped rules for unknown commands: {few(removed)}")
+            self.warnings.append(
+                f"user {name}: skipped rules for unknown commands: {join_truncated(removed)}"
+            )
         return line
 
     def _has_data_elsewhere(self) -> bool:
@@ -309,7 +311,7 @@ class RestoreRun:
         differing = differing_settings(config, self._backup.manifest, data)
         if differing.names and not self._plan.settings:
             self._say(
-                f"the cluster keeps its own {listed(differing.names)}: use --settings to apply the "
+                f"the cluster keeps its own {join_with_and(differing.names)}: use --settings to apply the "
                 "backup's values"
             )
             return Settings()
@@ -362,7 +364,7 @@ class RestoreRun:
             # The evicted keys may include existing keys that are not in the backup, so this is a failure.
             self._evicted += evicted
         elif evicted:
-            warning = f"the target reached its maxmemory and evicted {counted(evicted, 'key')}"
+            warning = f"the target reached its maxmemory and evicted {pluralize(evicted, 'key')}"
             self.warnings.append(self._about(place, warning))
 
 
@@ -385,7 +387,7 @@ def _state_when_up(end: End) -> State:
 
 def describe(counts: Counts, *, is_dry: bool) -> str:
     """Summarize the key counts of a restore or dry run."""
-    text = f"{counted(counts.restored, 'key')} {'would be ' if is_dry else ''}restored"
+    text = f"{pluralize(counts.restored, 'key')} {'would be ' if is_dry else ''}restored"
     if counts.replaced == 1:
         text += f",{'' if counts.restored == 1 else ' 1 of them'} replacing an existing key"
     elif counts.replaced:

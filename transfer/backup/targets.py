@@ -5,10 +5,10 @@ from pathlib import Path
 
 import attrs
 
-from pycluster.supervisor.advice import command_words
+from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.wording import listed
+from pycluster.supervisor.wording import join_with_and
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.ends import End, ends_by_port
 
@@ -19,7 +19,7 @@ def chosen(data: Iterable[DataSet], only: Sequence[str]) -> list[DataSet]:
     for name in only:
         if name not in names:
             raise InputError(
-                f"the backup has no data set {name}: valid values for --only are {listed(list(names))}"
+                f"the backup has no data set {name}: valid values for --only are {join_with_and(list(names))}"
             )
     return [each for name, each in names.items() if not only or name in only]
 
@@ -32,14 +32,16 @@ def places_in(path: Path, data: Sequence[DataSet], plain_port: int | None) -> li
     _directory, config = open_running_cluster(path)
     if plain_port is not None:
         if plain_port not in config.plain_ports:
-            ports = listed(list(map(str, config.plain_ports))) or "none"
+            ports = join_with_and(list(map(str, config.plain_ports))) or "none"
             raise InputError(f"the cluster has no plain port {plain_port}; it has {ports}")
         data = [attrs.evolve(the_only(data, f"port {plain_port}"), plain_port=plain_port)]
     ends = ends_by_port(path)
     if homeless := [each for each in data if each.plain_port not in ends and not each.is_empty]:
-        raise InputError(why_homeless(homeless, command_words("up", path)))
+        raise InputError(why_homeless(homeless, format_command("up", path)))
     if not (places := [(each, ends[each.plain_port]) for each in data if each.plain_port in ends]):
-        raise InputError(f"there is nothing to restore: {listed([each.name for each in data])} had no keys")
+        raise InputError(
+            f"there is nothing to restore: {join_with_and([each.name for each in data])} had no keys"
+        )
     return places
 
 
@@ -56,7 +58,7 @@ def why_homeless(data: Sequence[DataSet], up: str) -> str:
     else:
         ports, them, only, one = "ports", "them", "PORT", "one"
     return (
-        f"the backup has data for {ports} {listed(names)}, which this cluster does not have: run "
+        f"the backup has data for {ports} {join_with_and(names)}, which this cluster does not have: run "
         f"`{up} {options}` to add {them}, use --only {only} --plain-port PORT to restore {one} to "
         "another port, or use --only slots to restore the rest"
     )
@@ -65,7 +67,7 @@ def why_homeless(data: Sequence[DataSet], up: str) -> str:
 def the_only(data: Sequence[DataSet], place: str) -> DataSet:
     """Return the single data set to restore into `place`. Raises InputError if there are several."""
     if len(data) > 1:
-        names = listed([each.name for each in data])
+        names = join_with_and([each.name for each in data])
         raise InputError(
             f"the backup has data sets {names}: pass a single --only to choose which one to restore "
             f"into {place}"

@@ -36,7 +36,7 @@ def monitored_cluster(*, nodes: int, replicas: int) -> Iterator[MonitoredCluster
     options = {"metrics-port": str(metrics_port), "console-port": str(console_port)}
     with LocalCluster(nodes=nodes, replicas=replicas, port=port, settings=options) as cluster:
         wait_for(lambda: _is_serving(console_port), what="the console")
-        process = adoption.owner(ClusterDirectory(cluster.directory).metrics_pid_file)
+        process = adoption.lock_holder(ClusterDirectory(cluster.directory).metrics_pid_file)
         if process is None:
             raise BenchError("the process that serves the console has exited")
         yield MonitoredCluster(

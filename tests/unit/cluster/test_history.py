@@ -18,7 +18,7 @@ from pycluster.files.history import (
     parse_failover_records,
     read_history,
 )
-from pycluster.supervisor.commands.history import line_of
+from pycluster.supervisor.commands.history import format_failover
 
 SEEN: dict[str, Any] = {
     "unix_ms": 0,
@@ -53,7 +53,7 @@ def test_a_promotion_is_told_with_its_reason_and_steps():
         {"node-3": 12},
     )
     assert line.decided_ms == 5
-    text = line_of(line)
+    text = format_failover(line)
     assert (
         "0-5460  node-0 -> node-3: exited in DEBUG, 7 B lost; chosen after 5 ms, in force after 9 ms" in text
     )
@@ -70,7 +70,7 @@ def test_nodes_of_several_hosts_are_told_apart():
         change, attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other), members=members), **SEEN
     )
     assert (line.before, line.after) == ("node-0", "node-0")
-    assert "127.0.0.1:7000 -> 10.0.0.2:7000: exited" in line_of(line)
+    assert "127.0.0.1:7000 -> 10.0.0.2:7000: exited" in format_failover(line)
     assert line.offsets == {"10.0.0.2:7000": 12}
 
 

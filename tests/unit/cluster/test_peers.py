@@ -24,7 +24,7 @@ from pycluster.files.first_state import STATE_NAME
 from pycluster.files.state_file import StateFile, load
 from pycluster.files.state_format import to_persistent_state
 from pycluster.runtime.release import VERSION
-from pycluster.supervisor.links.bus_watch import ask
+from pycluster.supervisor.links.bus_watch import query_bus
 from pycluster.supervisor.plan.ports import free_port_range
 
 SECRET = "of all hosts"
@@ -103,7 +103,7 @@ async def test_a_bus_knows_which_versions_the_other_hosts_run(specs: tuple[BusSp
         versions = Versions(hosts={}, is_led=False)
         with trio.fail_after(WAIT_TIMEOUT_S):
             while not (versions.hosts and versions.is_led):
-                versions = await ask(
+                versions = await query_bus(
                     specs[0].directory / "bus.sock", VersionsQuestion(), Versions, timeout_s=20
                 )
         assert versions.hosts == {HOSTS[1]: VERSION}
@@ -112,7 +112,9 @@ async def test_a_bus_knows_which_versions_the_other_hosts_run(specs: tuple[BusSp
 async def test_a_lost_host_leaves_for_good(specs: tuple[BusSpec, ...]) -> None:
     async def release() -> str:
         socket = specs[1].directory / "bus.sock"
-        return (await ask(socket, RemoveHostRequest(host_id=HOSTS[2]), MembershipReply, timeout_s=30)).problem
+        return (
+            await query_bus(socket, RemoveHostRequest(host_id=HOSTS[2]), MembershipReply, timeout_s=30)
+        ).problem
 
     async with running(specs[0]), running(specs[1]):
         async with running(specs[2]):

@@ -9,7 +9,7 @@ from pycluster.cluster.charter.changes import ChangeInSyncSet
 from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Incarnation, ShardRecord
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.messages.runs import IncarnationReport, NodeDirective, ReplicationState
-from pycluster.supervisor.look.host_notes import confirmed_at_home
+from pycluster.supervisor.look.host_notes import single_host_ack_warnings
 
 FAR = "f" * 40
 
@@ -66,8 +66,8 @@ def test_in_eventual_mode_all_count() -> None:
 
 
 def test_status_says_when_a_primarys_own_host_confirms_alone() -> None:
-    assert confirmed_at_home(spread(run_of(2))) == confirmed_at_home(spread()) == []
-    (line,) = confirmed_at_home(spread(run_of(1)))
+    assert single_host_ack_warnings(spread(run_of(2))) == single_host_ack_warnings(spread()) == []
+    (line,) = single_host_ack_warnings(spread(run_of(1)))
     assert line == "0-16383: only the primary's own host confirms writes, as no other has all data"
 
 

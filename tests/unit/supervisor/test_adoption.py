@@ -35,10 +35,10 @@ def directory(tmp_path: Path) -> Iterator[ClusterDirectory]:
 
 
 def _pids(directory: ClusterDirectory) -> list[int]:
-    nodes = adoption.living_nodes(directory, CONFIG).values()
+    nodes = adoption.running_nodes(directory, CONFIG).values()
     found = (
-        adoption.living_supervisor(directory),
-        adoption.living_bus(directory),
+        adoption.running_supervisor(directory),
+        adoption.running_bus(directory),
         *(each.identity for each in nodes),
     )
     return [identity.pid for identity in found if identity is not None]
@@ -53,10 +53,10 @@ def test_processes_are_found_in_their_directory_also_when_it_was_moved(directory
 def test_a_copy_of_a_directory_has_no_processes(directory: ClusterDirectory) -> None:
     copy = ClusterDirectory(Path(shutil.copytree(directory.path, directory.path.with_name("copy"))))
     assert _pids(copy) == []
-    assert adoption.out_of_sight(copy, CONFIG) == []
+    assert adoption.in_other_namespace(copy, CONFIG) == []
 
 
 def test_whoever_holds_a_lock_and_has_no_pid_here_is_out_of_sight(directory: ClusterDirectory) -> None:
-    assert adoption.out_of_sight(directory, CONFIG) == []
+    assert adoption.in_other_namespace(directory, CONFIG) == []
     directory.node_file(NODE).write_text('{"pid": 1, "start_ticks": 0}')
-    assert adoption.out_of_sight(directory, CONFIG) == [NODE.name]
+    assert adoption.in_other_namespace(directory, CONFIG) == [NODE.name]

@@ -11,14 +11,14 @@ from pycluster.cluster.charter.charter import HostRecord
 from pycluster.cluster.messages.questions import RestartHost, RestartStatus, RestartStatusRequest
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.renewal import all_hosts
-from pycluster.supervisor.renewal.all_hosts import others_in_order, restart_hosts
+from pycluster.supervisor.renewal.all_hosts import other_hosts_in_restart_order, restart_hosts
 
 SECOND, THIRD = (HostRecord(host_id=digit * 40, bus_host=f"10.0.0.{digit}", bus_port=17000) for digit in "23")
 
 
 @pytest.fixture(autouse=True)
 def _no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(all_hosts, "LOOK_S", 0)
+    monkeypatch.setattr(all_hosts, "POLL_INTERVAL_S", 0)
 
 
 class _Hosts:
@@ -41,7 +41,7 @@ def test_hosts_without_nodes_come_last() -> None:
     cluster_map = planned_cluster_map()
     members = (attrs.evolve(cluster_map.members[0], host_id=THIRD.host_id), *cluster_map.members[1:])
     cluster_map = attrs.evolve(cluster_map, hosts=(SECOND, *cluster_map.hosts, THIRD), members=members)
-    assert others_in_order(cluster_map, HOST_ID) == [THIRD, SECOND]
+    assert other_hosts_in_restart_order(cluster_map, HOST_ID) == [THIRD, SECOND]
 
 
 def test_each_host_begins_when_the_one_before_is_done_and_all_is_whole() -> None:

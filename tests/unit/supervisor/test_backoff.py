@@ -1,6 +1,6 @@
 """Backoff: the first death costs nothing, a series of them ever more."""
 
-from pycluster.supervisor.processes.backoff import DELAY_FIRST_MS, DELAY_MAX_MS, SERVED_MS, Backoff
+from pycluster.supervisor.processes.backoff import DELAY_FIRST_MS, DELAY_MAX_MS, STABLE_AFTER_MS, Backoff
 
 
 def test_the_first_death_is_followed_by_a_start_at_once() -> None:
@@ -19,5 +19,5 @@ def test_who_has_served_for_a_while_is_not_kept_waiting() -> None:
     backoff = Backoff()
     for _ in range(5):
         backoff.next_delay_ms(served_ms=10)
-    assert backoff.next_delay_ms(served_ms=SERVED_MS) == 0
+    assert backoff.next_delay_ms(served_ms=STABLE_AFTER_MS) == 0
     assert backoff.next_delay_ms(served_ms=10) == DELAY_FIRST_MS

@@ -10,11 +10,11 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from pycluster.runtime import clock
-from pycluster.supervisor.backups.keeper import BackupKeeper
-from pycluster.supervisor.backups.schedule import Schedule, last_problem, name_of, times_of
+from pycluster.supervisor.backups.keeper import BackupScheduler
+from pycluster.supervisor.backups.schedule import Schedule, backup_name, last_backup_error, list_backups
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look.news import News
+from pycluster.supervisor.look.news import EventWatcher
 
 CLUSTER = "0123456789" * 4
 NOW_MS = 1_800_000_000_000
@@ -44,7 +44,7 @@ class World:
 
     async def run(self, seconds: float) -> None:
         """Have a supervisor take backups for so long."""
-        keeper = BackupKeeper(self.directory, lambda: CLUSTER, self.take)
+        keeper = BackupScheduler(self.directory, lambda: CLUSTER, self.take)
         with trio.move_on_after(seconds):
             await keeper.run()
 
@@ -56,7 +56,7 @@ class World:
 @pytest.fixture
 def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> World:
     world = World(tmp_path, monkeypatch)
-    schedule = Schedule().changed(folder=str(world.folder), every="1h", keep=2)
+    schedule = Schedule().with_options(folder=str(world.folder), every="1h", keep=2)
     schedule.store(world.directory)
     return world
 
@@ -71,7 +71,7 @@ async def test_the_first_backup_is_due_at_once_and_the_last_ones_stay(
 ) -> None:
     await world.run(3.5 * 3_600)
     assert [at_s // 60 for at_s in world.tried_s] == [0, 60, 120, 180]
-    assert world.names == [name_of(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in world.tried_s[-2:]]
+    assert world.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in world.tried_s[-2:]]
 
 
 async def test_what_was_missed_without_a_supervisor_is_made_up_for(
@@ -89,16 +89,16 @@ async def test_a_failure_is_told_of_until_a_backup_is_made(world: World, autojum
     world.problem = "the disk is full"
     await world.run(1_500)
     assert [at_s // 60 for at_s in world.tried_s] == [0, 10, 20]
-    assert last_problem(world.directory, CLUSTER).endswith("backup failed: the disk is full")
-    news = News(ClusterDirectory(world.directory))
-    assert [str(each) for each in await news.look()] == ["backup failed: the disk is full"] * 3
-    assert await news.look() == []
+    assert last_backup_error(world.directory, CLUSTER).endswith("backup failed: the disk is full")
+    news = EventWatcher(ClusterDirectory(world.directory))
+    assert [str(each) for each in await news.poll()] == ["backup failed: the disk is full"] * 3
+    assert await news.poll() == []
     world.problem = ""
-    keeper = BackupKeeper(world.directory, lambda: CLUSTER, world.take)
-    keeper.change(Schedule.load(world.directory))
+    keeper = BackupScheduler(world.directory, lambda: CLUSTER, world.take)
+    keeper.set_schedule(Schedule.load(world.directory))
     with trio.move_on_after(60):
         await keeper.run()
-    assert last_problem(world.directory, CLUSTER) == ""
+    assert last_backup_error(world.directory, CLUSTER) == ""
     assert len(Schedule.load(world.directory).failures) == 3
 
 
@@ -106,11 +106,16 @@ async def test_backups_of_other_clusters_and_other_files_stay(
     world: World, autojump_clock: MockClock
 ) -> None:
     world.folder.mkdir()
-    others = [name_of("f" * 40, 1), "notes", f"{CLUSTER[:8]}-before the update Z"]
-    for name in (*others, name_of(CLUSTER, 1), name_of(CLUSTER, 2_000), name_of(CLUSTER, 3_000) + ".partial"):
+    others = [backup_name("f" * 40, 1), "notes", f"{CLUSTER[:8]}-before the update Z"]
+    for name in (
+        *others,
+        backup_name(CLUSTER, 1),
+        backup_name(CLUSTER, 2_000),
+        backup_name(CLUSTER, 3_000) + ".partial",
+    ):
         (world.folder / name).mkdir()
     await world.run(60)
-    assert set(world.names) == {*others, name_of(CLUSTER, 2_000), name_of(CLUSTER, NOW_MS)}
+    assert set(world.names) == {*others, backup_name(CLUSTER, 2_000), backup_name(CLUSTER, NOW_MS)}
 
 
 @pytest.mark.parametrize("is_symlink", [False, True])
@@ -120,7 +125,11 @@ async def test_foreign_folders_are_not_removed_and_do_not_count_as_backups(
     if not is_symlink and os.geteuid():
         pytest.skip("only root can give a folder to another user")
     world.folder.mkdir()
-    names = [name_of(CLUSTER, 1), name_of(CLUSTER, 2_000) + ".partial", name_of(CLUSTER, NOW_MS - 1_000)]
+    names = [
+        backup_name(CLUSTER, 1),
+        backup_name(CLUSTER, 2_000) + ".partial",
+        backup_name(CLUSTER, NOW_MS - 1_000),
+    ]
     for name in names:
         theirs = (world.directory if is_symlink else world.folder) / name
         theirs.mkdir()
@@ -130,7 +139,7 @@ async def test_foreign_folders_are_not_removed_and_do_not_count_as_backups(
         else:
             os.chown(theirs, 12345, 12345)
     await world.run(60)
-    assert world.names == [*names, name_of(CLUSTER, NOW_MS)]
+    assert world.names == [*names, backup_name(CLUSTER, NOW_MS)]
     assert all((world.folder / name / "dump.rdb").exists() for name in names)
 
 
@@ -138,22 +147,22 @@ async def test_a_backup_from_the_future_does_not_put_off_the_next(
     world: World, autojump_clock: MockClock
 ) -> None:
     for number in (1, 2):
-        (world.folder / name_of(CLUSTER, NOW_MS + number * 10**10)).mkdir(parents=True)
+        (world.folder / backup_name(CLUSTER, NOW_MS + number * 10**10)).mkdir(parents=True)
     await world.run(1.5 * 3_600)
     assert [at_s // 60 for at_s in world.tried_s] == [0, 60]
-    assert world.names == [name_of(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in world.tried_s]
+    assert world.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in world.tried_s]
 
 
 async def test_another_schedule_counts_at_once(world: World, autojump_clock: MockClock) -> None:
-    keeper = BackupKeeper(world.directory, lambda: CLUSTER, world.take)
+    keeper = BackupScheduler(world.directory, lambda: CLUSTER, world.take)
     async with trio.open_nursery() as tasks:
         tasks.start_soon(keeper.run)
         await wait_all_tasks_blocked()
         await trio.sleep(120)
-        keeper.change(Schedule.load(world.directory).changed(folder=None, every="1m", keep=None))
+        keeper.set_schedule(Schedule.load(world.directory).with_options(folder=None, every="1m", keep=None))
         await trio.sleep(1)
         assert len(world.tried_s) == 2
-        keeper.change(Schedule.load(world.directory).changed(folder="", every=None, keep=None))
+        keeper.set_schedule(Schedule.load(world.directory).with_options(folder="", every=None, keep=None))
         await trio.sleep(7_200)
         assert len(world.tried_s) == 2
         tasks.cancel_scope.cancel()
@@ -169,11 +178,11 @@ async def test_another_schedule_counts_at_once(world: World, autojump_clock: Moc
 )
 def test_options_that_make_no_sense_are_refused(options: dict[str, Any], complaint: str) -> None:
     with pytest.raises(InputError, match=complaint):
-        Schedule().changed(**options)
+        Schedule().with_options(**options)
 
 
 def test_a_schedule_says_what_it_does() -> None:
-    schedule = Schedule().changed(folder="/backups", every="90m", keep=8)
+    schedule = Schedule().with_options(folder="/backups", every="90m", keep=8)
     assert str(schedule) == "a backup is made every 90m in /backups, and the last 8 stay"
     assert str(Schedule()) == "no backups are made"
-    assert times_of(Path("/nowhere"), CLUSTER) == {}
+    assert list_backups(Path("/nowhere"), CLUSTER) == {}

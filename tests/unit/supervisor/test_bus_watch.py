@@ -20,47 +20,50 @@ from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.links import bus_watch
 from pycluster.supervisor.links.bus_watch import (
-    LOOK_MS,
-    SILENT_MS_MAX,
+    CHECK_INTERVAL_MS,
     STARTING_MS_MAX,
     STOPPED_MS_MAX,
-    BusSilence,
+    UNRESPONSIVE_MS_MAX,
+    BusHangDetector,
     NoStatusError,
-    Starvation,
-    ask,
+    StarvationMeter,
+    query_bus,
     watch_bus,
 )
 
 
-def _first_problem(silence: BusSilence, *, is_stopped: bool, begin_ms: int) -> tuple[int, str]:
+def _first_problem(silence: BusHangDetector, *, is_stopped: bool, begin_ms: int) -> tuple[int, str]:
     """When a bus that says nothing from now on is given up, and why."""
     now_ms = begin_ms
     while True:
-        now_ms += LOOK_MS
-        if problem := silence.look(answers=False, is_stopped=is_stopped, now_ms=now_ms):
+        now_ms += CHECK_INTERVAL_MS
+        if problem := silence.check(is_responsive=False, is_stopped=is_stopped, now_ms=now_ms):
             return now_ms - begin_ms, problem
 
 
 def test_a_silent_bus_is_given_up_after_some_seconds_and_a_stopped_one_after_one() -> None:
-    silence = BusSilence(now_ms=0)
+    silence = BusHangDetector(now_ms=0)
     assert _first_problem(silence, is_stopped=False, begin_ms=0) == (STARTING_MS_MAX, "does not answer")
-    silence = BusSilence(now_ms=0)
-    assert silence.look(answers=True, is_stopped=False, now_ms=10) == ""
-    assert _first_problem(silence, is_stopped=False, begin_ms=10) == (SILENT_MS_MAX, "does not answer")
-    silence = BusSilence(now_ms=0)
+    silence = BusHangDetector(now_ms=0)
+    assert silence.check(is_responsive=True, is_stopped=False, now_ms=10) == ""
+    assert _first_problem(silence, is_stopped=False, begin_ms=10) == (UNRESPONSIVE_MS_MAX, "does not answer")
+    silence = BusHangDetector(now_ms=0)
     assert _first_problem(silence, is_stopped=True, begin_ms=0) == (STOPPED_MS_MAX, "is stopped")
 
 
 def test_a_supervisor_that_slept_does_not_blame_the_bus() -> None:
-    silence = BusSilence(now_ms=0)
-    assert silence.look(answers=True, is_stopped=False, now_ms=LOOK_MS) == ""
-    assert silence.look(answers=False, is_stopped=False, now_ms=3_600_000) == ""
+    silence = BusHangDetector(now_ms=0)
+    assert silence.check(is_responsive=True, is_stopped=False, now_ms=CHECK_INTERVAL_MS) == ""
+    assert silence.check(is_responsive=False, is_stopped=False, now_ms=3_600_000) == ""
 
 
 def test_a_bus_that_gets_no_processor_is_not_blamed() -> None:
-    silence = BusSilence(now_ms=0)
-    for now_ms in range(LOOK_MS, 10 * STARTING_MS_MAX, LOOK_MS):
-        assert silence.look(answers=False, is_stopped=False, now_ms=now_ms, starved_ms=LOOK_MS) == ""
+    silence = BusHangDetector(now_ms=0)
+    for now_ms in range(CHECK_INTERVAL_MS, 10 * STARTING_MS_MAX, CHECK_INTERVAL_MS):
+        assert (
+            silence.check(is_responsive=False, is_stopped=False, now_ms=now_ms, starved_ms=CHECK_INTERVAL_MS)
+            == ""
+        )
 
 
 @attrs.define
@@ -82,16 +85,16 @@ class _Process:
 
 def test_only_who_wants_to_run_and_cannot_is_kept_from_it() -> None:
     process = _Process()
-    starvation = Starvation(cast(ProcessIdentity, process), now_ms=0)
-    assert starvation.look(now_ms=500) == 0, "it sleeps, and has to answer for that"
+    starvation = StarvationMeter(cast(ProcessIdentity, process), now_ms=0)
+    assert starvation.measure(now_ms=500) == 0, "it sleeps, and has to answer for that"
     process.state = "R"
-    assert starvation.look(now_ms=1_000) == 500, "it gets no processor at all"
+    assert starvation.measure(now_ms=1_000) == 500, "it gets no processor at all"
     process.processor_times = (150, 410)
-    assert starvation.look(now_ms=1_500) == 400, "it got one late"
+    assert starvation.measure(now_ms=1_500) == 400, "it got one late"
     process.processor_times = (650, 410)
-    assert starvation.look(now_ms=2_000) == 0, "it runs, and does not answer"
+    assert starvation.measure(now_ms=2_000) == 0, "it runs, and does not answer"
     process.state = "D"
-    assert starvation.look(now_ms=2_500) == 500
+    assert starvation.measure(now_ms=2_500) == 500
 
 
 @pytest.fixture
@@ -110,8 +113,8 @@ def stopped(sleeping: subprocess.Popen[bytes]) -> subprocess.Popen[bytes]:
 async def test_a_bus_whose_directory_was_moved_goes_on(
     sleeping: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(bus_watch, "LOOK_MS", 5)
-    monkeypatch.setattr(bus_watch, "SILENT_MS_MAX", 10)
+    monkeypatch.setattr(bus_watch, "CHECK_INTERVAL_MS", 5)
+    monkeypatch.setattr(bus_watch, "UNRESPONSIVE_MS_MAX", 10)
     identity = ProcessIdentity.of(sleeping.pid)
     assert identity is not None
     answers = iter([True, *[False] * 20])
@@ -123,7 +126,7 @@ async def test_a_bus_whose_directory_was_moved_goes_on(
         if not answers_now:
             raise bus_watch.NoStatusError("no such file")
 
-    monkeypatch.setattr(bus_watch, "ask_bus", ask_bus)
+    monkeypatch.setattr(bus_watch, "query_bus_status", ask_bus)
     with trio.fail_after(WAIT_TIMEOUT_S), trio.CancelScope() as scope:
         await watch_bus(identity, tmp_path / "bus.sock")
     assert scope.cancelled_caught
@@ -133,8 +136,8 @@ async def test_a_bus_whose_directory_was_moved_goes_on(
 async def test_a_bus_whose_socket_alone_was_deleted_is_killed(
     sleeping: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(bus_watch, "LOOK_MS", 5)
-    monkeypatch.setattr(bus_watch, "SILENT_MS_MAX", 10)
+    monkeypatch.setattr(bus_watch, "CHECK_INTERVAL_MS", 5)
+    monkeypatch.setattr(bus_watch, "UNRESPONSIVE_MS_MAX", 10)
     (tmp_path / BUS_PID_NAME).touch()
     identity = ProcessIdentity.of(sleeping.pid)
     assert identity is not None
@@ -144,7 +147,7 @@ async def test_a_bus_whose_socket_alone_was_deleted_is_killed(
         if not next(answers, False):
             raise bus_watch.NoStatusError("no such file")
 
-    monkeypatch.setattr(bus_watch, "ask_bus", ask_bus)
+    monkeypatch.setattr(bus_watch, "query_bus_status", ask_bus)
     with trio.fail_after(20):
         await watch_bus(identity, tmp_path / "bus.sock")
     assert sleeping.wait() == -signal.SIGKILL
@@ -153,7 +156,7 @@ async def test_a_bus_whose_socket_alone_was_deleted_is_killed(
 async def test_a_stopped_bus_is_killed(
     stopped: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(bus_watch, "LOOK_MS", 5)
+    monkeypatch.setattr(bus_watch, "CHECK_INTERVAL_MS", 5)
     monkeypatch.setattr(bus_watch, "STOPPED_MS_MAX", 10)
     identity = ProcessIdentity.of(stopped.pid)
     assert identity is not None
@@ -168,7 +171,9 @@ async def test_a_question_about_settings_outlives_a_bus_that_is_restarted(tmp_pa
     answers: list[SettingsReply] = []
 
     async def ask_once() -> None:
-        answers.append(await ask(directory.bus_socket, question, SettingsReply, timeout_s=WAIT_TIMEOUT_S))
+        answers.append(
+            await query_bus(directory.bus_socket, question, SettingsReply, timeout_s=WAIT_TIMEOUT_S)
+        )
 
     with pytest.raises(NoStatusError, match="No such file"):
         await ask_once()

@@ -10,7 +10,7 @@ from unit.supervisor.test_memory_shares import make
 
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import share_of
+from pycluster.supervisor.directory.node_settings import maxmemory_share
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.settings import cgroups
 from pycluster.supervisor.settings.memory import memory_bytes
@@ -120,10 +120,10 @@ def test_percentage_refers_to_the_cgroup_of_the_running_supervisor(
     directory.write(make(cache="50%"))
     running = directory.load()
     assert running is not None
-    assert (share_of(running), share_of(running.with_cache("60%"))) == ("50mb", "60mb")
+    assert (maxmemory_share(running), maxmemory_share(running.with_cache("60%"))) == ("50mb", "60mb")
     directory.write(running)
     assert "supervisor_pid" not in directory.config_file.read_text()
     supervisor_lock.release()
     stopped = directory.load()
     assert stopped is not None
-    assert share_of(stopped) == "100mb"
+    assert maxmemory_share(stopped) == "100mb"

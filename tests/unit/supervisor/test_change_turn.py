@@ -3,7 +3,7 @@
 import threading
 from pathlib import Path
 
-from pycluster.supervisor.directory.change_turn import change_turn
+from pycluster.supervisor.directory.change_turn import change_lock
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
 
@@ -11,11 +11,11 @@ def test_a_second_change_says_that_it_waits_and_begins_after_the_first(tmp_path:
     directory, order, waits = ClusterDirectory(tmp_path), list[str](), threading.Event()
 
     def change() -> None:
-        with change_turn(directory, waits.set):
+        with change_lock(directory, waits.set):
             order.append("second")
 
     second = threading.Thread(target=change)
-    with change_turn(directory, lambda: order.append("waited for nobody")):
+    with change_lock(directory, lambda: order.append("waited for nobody")):
         second.start()
         waits.wait()
         order.append("first")

@@ -13,12 +13,16 @@ from pycluster.cluster.messages.settings import SettingsReply
 from pycluster.cluster.votes.memory import initial_cluster_map
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import planned
+from pycluster.supervisor.directory.state import to_planned_nodes
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.look.common_settings import SeenSetting
-from pycluster.supervisor.look.setting_findings import in_settings
-from pycluster.supervisor.plan.common_change import check_change, cluster_wide_restriction, room_for_clients
-from pycluster.supervisor.plan.common_request import error_of_trial
+from pycluster.supervisor.look.common_settings import ObservedSetting
+from pycluster.supervisor.look.setting_findings import check_setting_drift
+from pycluster.supervisor.plan.common_change import (
+    check_change,
+    cluster_wide_restriction,
+    max_clients_for_fd_limit,
+)
+from pycluster.supervisor.plan.common_request import validation_error
 from pycluster.supervisor.plan.up_options import UpOptions
 
 SILENT = SettingsReply(problem="Connection refused", is_unreachable=True)
@@ -32,7 +36,7 @@ def _cluster_map(count: int) -> ClusterMap:
     hosts = [HostRecord(host_id=each, bus_host=f"h{each[-1]}", bus_port=17000) for each in ids]
     config = UpOptions(nodes=1, replicas=0).new_config()
     first = initial_cluster_map(
-        config.cluster_id, planned(config, config.nodes), ids[0], new_id=clock.new_node_id
+        config.cluster_id, to_planned_nodes(config, config.nodes), ids[0], new_id=clock.new_node_id
     )
     return attrs.evolve(first, hosts=tuple(hosts), voters=tuple(ids))
 
@@ -48,32 +52,32 @@ def _cluster_map(count: int) -> ClusterMap:
 )
 def test_only_a_wrong_change_is_wrong_input(answers: list[SettingsReply], is_input: bool, text: str) -> None:
     cluster_map = _cluster_map(3)
-    error = error_of_trial(cluster_map, dict(zip(cluster_map.voters, answers, strict=True)))
+    error = validation_error(cluster_map, dict(zip(cluster_map.voters, answers, strict=True)))
     assert text in str(error)
     assert isinstance(error, InputError) is is_input
-    assert error_of_trial(cluster_map, dict.fromkeys(cluster_map.voters, WELL)) is None
+    assert validation_error(cluster_map, dict.fromkeys(cluster_map.voters, WELL)) is None
 
 
 def test_each_client_needs_a_file_and_trying_changes_no_limit() -> None:
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-    assert room_for_clients(os.getpid(), 10) == 10
-    assert room_for_clients(os.getpid(), 1 << 40) < 1 << 40
+    assert max_clients_for_fd_limit(os.getpid(), 10) == 10
+    assert max_clients_for_fd_limit(os.getpid(), 1 << 40) < 1 << 40
     assert resource.getrlimit(resource.RLIMIT_NOFILE) == limits
 
 
 def test_a_node_without_what_all_hosts_were_given_is_found() -> None:
     own = {"7001": "10", "7002": "20"}
     seen = [
-        SeenSetting(name="hz", value="30", is_common=True, others=own),
-        SeenSetting(name="timeout", value="0", is_common=False, others=own),
+        ObservedSetting(name="hz", value="30", is_common=True, others=own),
+        ObservedSetting(name="timeout", value="0", is_common=False, others=own),
     ]
-    [finding] = in_settings(seen, ["7002"], ["7001"], str)
+    [finding] = check_setting_drift(seen, ["7002"], ["7001"], str)
     assert str(finding) == (
         "7001: its hz is 10, and all hosts were given 30; "
         "remedy: apply the cluster-wide value again: `config set hz 30`"
     )
     # Somebody may have given it another value on purpose.
-    [note] = in_settings(seen, ["7002"], [], str)
+    [note] = check_setting_drift(seen, ["7002"], [], str)
     assert note.is_note
     assert note.command == "config set hz 30"
 

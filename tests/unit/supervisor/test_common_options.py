@@ -14,7 +14,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, Cluster
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.plan import common_options
-from pycluster.supervisor.plan.common_request import HalfWayError, SilentHostsError
+from pycluster.supervisor.plan.common_request import PartiallyAppliedError, UnresponsiveHostsError
 from pycluster.supervisor.plan.up_options import UpOptions
 
 
@@ -29,8 +29,8 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[dict[str, str]]:
 
     cluster_map = SimpleNamespace(hosts=("one", "two"), members=(), shards_by_id={})
     monkeypatch.setattr(common_options, "load_cluster_map", lambda _directory: cluster_map)
-    monkeypatch.setattr(common_options, "look_at_settings", lambda *_: ([], []))
-    monkeypatch.setattr(common_options, "change_all", change_all)
+    monkeypatch.setattr(common_options, "query_settings", lambda *_: ([], []))
+    monkeypatch.setattr(common_options, "change_cluster_wide", change_all)
     return changes
 
 
@@ -42,7 +42,7 @@ def config_with(common: dict[str, str] | None = None, /, **settings: str) -> Clu
 
 def give(config: ClusterConfig, **given: str) -> list[str]:
     settings = {name.replace("_", "-"): value for name, value in given.items()}
-    return common_options.give_all(ClusterDirectory(Path("here")), config, settings)
+    return common_options.apply_to_all_hosts(ClusterDirectory(Path("here")), config, settings)
 
 
 def test_what_files_addresses_and_the_bus_have_to_do_with_stays(asked: list[dict[str, str]]) -> None:
@@ -85,7 +85,7 @@ def test_a_host_that_cannot_follow_leaves_a_change_to_this_one(
     def refused(*_: object) -> list[str]:
         raise SupervisorError("host two is of an earlier version. Nothing has changed")
 
-    monkeypatch.setattr(common_options, "change_all", refused)
+    monkeypatch.setattr(common_options, "change_cluster_wide", refused)
     [said] = give(config_with(), hz="20")
     assert said == "only this host gets hz, as not all can: host two is of an earlier version"
     # What all hosts have in common is the same on all, or stays.
@@ -97,10 +97,10 @@ def test_a_password_does_not_change_here_alone_because_a_host_is_silent(
     monkeypatch: pytest.MonkeyPatch, asked: Any
 ) -> None:
     def silent(*_: object) -> list[str]:
-        raise SilentHostsError("no answer from host two")
+        raise UnresponsiveHostsError("no answer from host two")
 
-    monkeypatch.setattr(common_options, "change_all", silent)
-    with pytest.raises(SilentHostsError):
+    monkeypatch.setattr(common_options, "change_cluster_wide", silent)
+    with pytest.raises(UnresponsiveHostsError):
         give(config_with(requirepass="old"), requirepass="new")
 
 
@@ -108,8 +108,8 @@ def test_a_change_that_has_been_decided_is_no_affair_of_this_host(
     monkeypatch: pytest.MonkeyPatch, asked: Any
 ) -> None:
     def half_way(*_: object) -> list[str]:
-        raise HalfWayError("not all nodes can follow")
+        raise PartiallyAppliedError("not all nodes can follow")
 
-    monkeypatch.setattr(common_options, "change_all", half_way)
-    with pytest.raises(HalfWayError):
+    monkeypatch.setattr(common_options, "change_cluster_wide", half_way)
+    with pytest.raises(PartiallyAppliedError):
         give(config_with(), hz="20")

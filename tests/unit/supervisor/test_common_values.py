@@ -3,7 +3,7 @@
 from pycluster.cluster.charter.common_settings import ClusterSetting, ClusterSettings
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
-from pycluster.supervisor.directory.node_settings import settings_of
+from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.plan.up_options import UpOptions
 
 
@@ -29,8 +29,10 @@ def test_what_all_hosts_have_counts_more_than_what_up_was_given_and_leaves_that_
 def test_it_also_counts_more_than_the_memory_that_nodes_share() -> None:
     config = _config().with_cache("1gb")
     [node] = config.nodes
-    assert settings_of(config, node)["maxmemory"] == "1024mb"
-    assert settings_of(config.with_cluster_wide(_common(maxmemory="200mb")), node)["maxmemory"] == "200mb"
+    assert effective_settings(config, node)["maxmemory"] == "1024mb"
+    assert (
+        effective_settings(config.with_cluster_wide(_common(maxmemory="200mb")), node)["maxmemory"] == "200mb"
+    )
 
 
 def test_who_asks_for_saves_gets_the_rule_for_failed_ones() -> None:

@@ -8,19 +8,19 @@ import pytest
 from unit.cluster.plans import CLUSTER_ID
 
 from pycluster.supervisor.console.keyspaces import Keyspace, keyspaces
-from pycluster.supervisor.console.lists import Lists, ListsQuestion, big_keys, hot_keys, slow_calls
-from pycluster.supervisor.console.site import is_own_host, policy_of
+from pycluster.supervisor.console.lists import ListsQuery, NodeLists, big_keys, hot_keys, slow_calls
+from pycluster.supervisor.console.site import content_security_policy, is_own_host
 from pycluster.supervisor.console.timeline import POINTS_MAX, Point, Timeline, point_between
-from pycluster.supervisor.console.trouble import troubles
+from pycluster.supervisor.console.trouble import describe_problems
 from pycluster.supervisor.console.watch import event_fields
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
+from pycluster.supervisor.figures.gathering import NodeResult, Sample
 from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
 from pycluster.supervisor.figures.overview import NodeRow, Overview
 from pycluster.supervisor.figures.rates import Rates
-from pycluster.supervisor.look.happenings import Happening
-from pycluster.supervisor.plan.ports import read_console_port
+from pycluster.supervisor.look.happenings import ClusterEvent
+from pycluster.supervisor.plan.ports import parse_console_port
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
 PAGE_BYTES_MAX = 60_000
@@ -34,12 +34,11 @@ def figures(role: str = "master", *, run: str = "a", calls: int = 0, hits: int =
     return NodeStats(info=info, cluster={}, histograms={"get": Histogram(calls, ((2, calls),))})
 
 
-def gathered(*figures: NodeStats | None) -> Gathered[NodeStats]:
+def gathered(*figures: NodeStats | None) -> Sample[NodeStats]:
     answers = [
-        NodeAnswer(plan=plan, host="h", figures=each)
-        for plan, each in zip(CONFIG.nodes, figures, strict=True)
+        NodeResult(plan=plan, host="h", value=each) for plan, each in zip(CONFIG.nodes, figures, strict=True)
     ]
-    return Gathered(config=CONFIG, answers=tuple(answers), bus=None)
+    return Sample(config=CONFIG, results=tuple(answers), bus=None)
 
 
 def test_a_point_sums_up_what_primaries_did_since_the_last_one() -> None:
@@ -85,7 +84,7 @@ def test_what_clients_notice_is_said_first() -> None:
         bus_answers=True,
         replication_stalls=("port 6379: blocked",),
     )
-    assert list(troubles(seen, has_supervisor=False)) == [
+    assert list(describe_problems(seen, has_supervisor=False)) == [
         "slots 0-383 cannot be written to: waiting for 7001",
         "384 slots have no owner",
         "port 6379: blocked",
@@ -111,12 +110,12 @@ def test_keyspaces_sum_up_their_primaries() -> None:
 
 
 def test_lists_have_what_keys_and_commands_are_called_as_text() -> None:
-    question = ListsQuestion()
+    question = ListsQuery()
     key = ["key", ODD, "db", 0, "slot", 1, "reads-per-second", 5, "writes-per-second", 1, "bytes", 9]
     replies = [[[1, 50, 20_000, ["get", ODD], "127.0.0.1:5", ""]], [key], [], [key]]
-    now: Gathered[Lists | None] = Gathered(
+    now: Sample[NodeLists | None] = Sample(
         config=CONFIG,
-        answers=(NodeAnswer(plan=CONFIG.nodes[0], host="h", figures=question.read(replies)),),
+        results=(NodeResult(plan=CONFIG.nodes[0], host="h", value=question.parse(replies)),),
         bus=None,
     )
     shown = r"<img src=x onerror=alert(1)>\x0a\xff"
@@ -126,7 +125,7 @@ def test_lists_have_what_keys_and_commands_are_called_as_text() -> None:
 
 def test_a_node_of_an_earlier_version_has_a_slow_log_alone() -> None:
     unknown = "ERR unknown command"
-    lists = ListsQuestion().read([[[1, 50, 20_000, ["get", "a"]]], unknown, unknown, unknown])
+    lists = ListsQuery().parse([[[1, 50, 20_000, ["get", "a"]]], unknown, unknown, unknown])
     assert (len(lists.slow or ()), lists.hot, lists.big) == (1, (), ())
 
 
@@ -140,7 +139,7 @@ def test_a_node_of_an_earlier_version_has_a_slow_log_alone() -> None:
     ],
 )
 def test_events_do_not_quote_logs(kind: str, reason: str, shown: str) -> None:
-    assert event_fields(Happening(unix_ms=1, kind=kind, text="", reason=reason))["reason"] == shown
+    assert event_fields(ClusterEvent(unix_ms=1, kind=kind, text="", reason=reason))["reason"] == shown
 
 
 def test_the_page_is_small_and_runs_only_its_own_script() -> None:
@@ -149,7 +148,7 @@ def test_the_page_is_small_and_runs_only_its_own_script() -> None:
     # Text is never made to HTML, and nothing comes from elsewhere.
     assert not re.search(r"innerHTML|outerHTML|insertAdjacent|document\.write|\bon\w+=|style=|@import", page)
     assert re.findall(r"https?://[^\"'\s]+", page) == ["http://www.w3.org/2000/svg"]
-    policy = policy_of(page)
+    policy = content_security_policy(page)
     assert policy.startswith("default-src 'none'; script-src 'sha256-")
     assert "unsafe" not in policy
 
@@ -177,10 +176,10 @@ def test_a_site_elsewhere_is_told_from_an_address(host: str, is_one: bool) -> No
     [("8080", ("", 8080)), ("0", ("", 0)), ("10.0.0.1:80", ("10.0.0.1", 80)), ("[::1]:80", ("::1", 80))],
 )
 def test_the_port_may_have_an_address(text: str, read: tuple[str, int]) -> None:
-    assert read_console_port(text) == read
+    assert parse_console_port(text) == read
 
 
 @pytest.mark.parametrize("text", ["", "x", "host:", "70000", "-1"])
 def test_what_is_no_port_is_refused(text: str) -> None:
     with pytest.raises(InputError, match="it has to be PORT or ADDRESS:PORT"):
-        read_console_port(text)
+        parse_console_port(text)

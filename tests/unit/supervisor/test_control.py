@@ -25,12 +25,12 @@ def test_a_supervisor_that_ends_before_it_answers_may_have_begun_what_was_asked(
         supervisor.start()
         with (
             pytest.raises(SupervisorError, match=r"ended before this was done: .* goes on with it"),
-            control.supervisor_needed(tmp_path, "no node can be added"),
+            control.require_supervisor(tmp_path, "no node can be added"),
         ):
             control.request(path, {"t": "AddNodes"})
         supervisor.join()
     with (
         pytest.raises(SupervisorError, match="so no node can be added"),
-        control.supervisor_needed(tmp_path, "no node can be added"),
+        control.require_supervisor(tmp_path, "no node can be added"),
     ):
         control.request(path, {"t": "AddNodes"})

@@ -7,9 +7,9 @@ from unit.cluster.plans import shard_ids
 from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.votes.memory import initial_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.directory.state import planned
+from pycluster.supervisor.directory.state import to_planned_nodes
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.plan.departures import names, plan_departure
+from pycluster.supervisor.plan.departures import names, plan_removal
 
 
 def cluster(*, primaries: int = 3, replicas: int = 1, more: str = "", **settings: str) -> ClusterConfig:
@@ -27,12 +27,14 @@ def cluster(*, primaries: int = 3, replicas: int = 1, more: str = "", **settings
 
 def cluster_map_of(config: ClusterConfig) -> ClusterMap:
     """All as it was planned; the other nodes of the cluster are on another host."""
-    return initial_cluster_map(config.cluster_id, planned(config, config.nodes), "a" * 40, new_id=shard_ids())
+    return initial_cluster_map(
+        config.cluster_id, to_planned_nodes(config, config.nodes), "a" * 40, new_id=shard_ids()
+    )
 
 
 def refusal(config: ClusterConfig, name: str, *, is_forced: bool = False) -> str:
     with pytest.raises(InputError) as refused:
-        plan_departure(config, cluster_map_of(config), config.node(name), is_forced=is_forced)
+        plan_removal(config, cluster_map_of(config), config.node(name), is_forced=is_forced)
     return str(refused.value)
 
 
@@ -40,16 +42,16 @@ def test_the_replicas_of_a_primary_that_goes_are_of_use_where_there_are_too_few(
     config = cluster()
     # 7001 has lost its replica.
     lacking = config.without_nodes([config.node("7004").node_id])
-    departure = plan_departure(lacking, cluster_map_of(lacking), lacking.node("7000"))
+    departure = plan_removal(lacking, cluster_map_of(lacking), lacking.node("7000"))
     assert names(departure.leaving) == ["7000"]
     assert [[node.name for node in move] for move in departure.moves] == [["7003", "7001"]]
-    whole = plan_departure(config, cluster_map_of(config), config.node("7000"))
+    whole = plan_removal(config, cluster_map_of(config), config.node("7000"))
     assert (names(whole.leaving), whole.moves) == (["7000", "7003"], ())
 
 
 def test_a_replica_goes_if_there_is_another() -> None:
     config = cluster(more="7000")
-    assert names(plan_departure(config, cluster_map_of(config), config.node("7003")).leaving) == ["7003"]
+    assert names(plan_removal(config, cluster_map_of(config), config.node("7003")).leaving) == ["7003"]
 
 
 def test_the_last_copy_stays_unless_it_is_said_that_it_may_go() -> None:
@@ -59,11 +61,11 @@ def test_the_last_copy_stays_unless_it_is_said_that_it_may_go() -> None:
         "--force does without"
     )
     cluster_map = cluster_map_of(config)
-    assert names(plan_departure(config, cluster_map, config.node("7003"), is_forced=True).leaving) == ["7003"]
+    assert names(plan_removal(config, cluster_map, config.node("7003"), is_forced=True).leaving) == ["7003"]
     # Where there are no slots, nothing could be lost.
     shards = tuple(attrs.evolve(shard, slots=()) for shard in cluster_map.shards)
     emptied = attrs.evolve(cluster_map, shards=shards)
-    assert names(plan_departure(config, emptied, config.node("7003")).leaving) == ["7003"]
+    assert names(plan_removal(config, emptied, config.node("7003")).leaving) == ["7003"]
 
 
 def test_a_replica_that_writes_wait_for_stays_in_any_case() -> None:
@@ -81,12 +83,12 @@ def test_replicas_on_other_hosts_stay_and_a_node_that_was_taken_out_just_goes() 
     config = cluster()
     cluster_map = cluster_map_of(config)
     here = config.without_nodes([config.node("7003").node_id])
-    departure = plan_departure(here, cluster_map, here.node("7000"))
+    departure = plan_removal(here, cluster_map, here.node("7000"))
     assert names(departure.leaving) == ["7000"]
     assert [[node.name for node in move] for move in departure.moves] == [["7003", "7001"]]
     # A name is also a port, which others may have on their hosts.
     there = config.without_nodes([config.node("7000").node_id])
     with pytest.raises(InputError, match=r"`add-node --replica-of 127\.0\.0\.1:7000` makes"):
-        plan_departure(there, cluster_map, there.node("7003"))
+        plan_removal(there, cluster_map, there.node("7003"))
     unknown = attrs.evolve(config.nodes[0], node_id="f" * 40)
-    assert plan_departure(config, cluster_map, unknown).leaving == (unknown,)
+    assert plan_removal(config, cluster_map, unknown).leaving == (unknown,)

@@ -9,14 +9,14 @@ from unit.supervisor.test_table import PRIMARY
 from pycluster.files.lease_page import PAGE_NAME, LeasePage
 from pycluster.supervisor.directory.cluster_config import NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.look.host_notes import others_needed
-from pycluster.supervisor.report.connecting import Credentials, how_to_connect
+from pycluster.supervisor.look.host_notes import lease_problem
+from pycluster.supervisor.report.connecting import Credentials, connection_instructions
 from pycluster.supervisor.report.report import ClusterReport, ProcessReport
-from pycluster.supervisor.tree.audience import Audience
-from pycluster.supervisor.tree.children import Child, Happening
+from pycluster.supervisor.tree.audience import DisplayOptions
+from pycluster.supervisor.tree.children import Child, ChildEvent
 from pycluster.supervisor.tree.display import PlainDisplay
 
-AUDIENCE = Audience(started_ms=0, look="look", stop="stop", stays=True)
+AUDIENCE = DisplayOptions(started_ms=0, status_command="look", stop_command="stop", is_foreground=True)
 REPORT = ClusterReport(
     cluster_id="c",
     directory=str(Path()),
@@ -31,17 +31,17 @@ REPORT = ClusterReport(
 @pytest.mark.parametrize(
     ("happening", "line"),
     [
-        (Happening.STARTED, ""),
-        (Happening.LOADING, "7000 is loading its data\n"),
-        (Happening.EXITED, "7000 ended (exit status unknown)\n"),
-        (Happening.FAILED, "7000 could not be started\n"),
+        (ChildEvent.STARTED, ""),
+        (ChildEvent.LOADING, "7000 is loading its data\n"),
+        (ChildEvent.EXITED, "7000 ended (exit status unknown)\n"),
+        (ChildEvent.FAILED, "7000 could not be started\n"),
     ],
 )
 def test_what_keeps_a_node_from_serving_is_reported(
-    capsys: pytest.CaptureFixture[str], happening: Happening, line: str
+    capsys: pytest.CaptureFixture[str], happening: ChildEvent, line: str
 ) -> None:
     place = Child(name="7000", plan=NodePlan(node_id="n", port=7000))
-    PlainDisplay(AUDIENCE).happened(place, happening, REPORT)
+    PlainDisplay(AUDIENCE).show_event(place, happening, REPORT)
     assert capsys.readouterr().out == line
 
 
@@ -65,16 +65,16 @@ def test_a_host_that_waits_for_others_is_up_and_says_for_which(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     directory = ClusterDirectory(tmp_path)
-    assert others_needed(directory) == "", "it is alone"
+    assert lease_problem(directory) == "", "it is alone"
     page = LeasePage(tmp_path / PAGE_NAME)
     page.set_error_message("host 12345678 decides")
     page.write(None)
-    assert others_needed(directory) == "", "it decides itself"
+    assert lease_problem(directory) == "", "it decides itself"
     page.write(1)
-    awaited = others_needed(directory)
+    awaited = lease_problem(directory)
     page.close()
     report = attrs.evolve(REPORT, nodes=(PRIMARY,))
-    PlainDisplay(AUDIENCE).ready(report, awaited=awaited)
+    PlainDisplay(AUDIENCE).ready(report, awaited_hosts=awaited)
     shown = capsys.readouterr().out
     assert "this host is up, and serves when others are there\nhost 12345678 decides\n" in shown
 
@@ -84,7 +84,7 @@ def test_the_table_has_room_for_the_names_of_another_hosts_primaries(
 ) -> None:
     replica = attrs.evolve(PRIMARY, name="7000", role="replica", primary="10.0.0.1:7000", slots=())
     place = Child(name="7000", plan=NodePlan(node_id="n", port=7000))
-    PlainDisplay(AUDIENCE).happened(place, Happening.SERVING, attrs.evolve(REPORT, nodes=(replica,)))
+    PlainDisplay(AUDIENCE).show_event(place, ChildEvent.SERVING, attrs.evolve(REPORT, nodes=(replica,)))
     titles, row = capsys.readouterr().out.splitlines()
     assert titles.index("state") == row.index(replica.state)
 
@@ -97,14 +97,14 @@ def test_columns_are_as_wide_as_what_the_nodes_that_come_later_have(
     display = PlainDisplay(AUDIENCE)
     for each in primaries:
         place = Child(name=each.name, plan=NodePlan(node_id=each.name, port=int(each.name)))
-        display.happened(place, Happening.SERVING, attrs.evolve(REPORT, nodes=tuple(primaries)))
+        display.show_event(place, ChildEvent.SERVING, attrs.evolve(REPORT, nodes=tuple(primaries)))
     titles, *rows = capsys.readouterr().out.splitlines()
     assert {titles.index("state")} == {row.index(PRIMARY.state) for row in rows}
 
 
 def test_a_password_is_asked_for_by_what_is_to_be_typed() -> None:
     report = attrs.evolve(REPORT, nodes=(PRIMARY,))
-    redis_cli, python = how_to_connect(report, Credentials(needs_password=True)).splitlines()
+    redis_cli, python = connection_instructions(report, Credentials(needs_password=True)).splitlines()
     assert redis_cli.endswith("redis-cli -c -p 7000 --askpass")
     assert python.strip() == (
         "from getpass import getpass; from pycluster.client import Cluster; "
@@ -115,7 +115,7 @@ def test_a_password_is_asked_for_by_what_is_to_be_typed() -> None:
 def test_who_needs_tls_is_told_how_to_connect_by_it() -> None:
     report = attrs.evolve(REPORT, nodes=(PRIMARY, attrs.evolve(PRIMARY, plain_port=6379)))
     files = {"cacert": "/etc/ca.crt", "cert": "/etc/own.crt", "key": "/etc/own.key"}
-    shown = how_to_connect(report, Credentials(tls_files=files, metrics_port=9121))
+    shown = connection_instructions(report, Credentials(tls_files=files, metrics_port=9121))
     redis_cli, python, redis_py, plain, metrics, elsewhere = shown.splitlines()
     assert redis_cli.endswith("-p 7000 --tls --cacert /etc/ca.crt --cert /etc/own.crt --key /etc/own.key")
     assert python.endswith(

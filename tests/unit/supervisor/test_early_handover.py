@@ -11,10 +11,10 @@ from pycluster.cluster.charter.charter import Incarnation
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.formats import release_record
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import load_cluster_map, write_first_state
+from pycluster.supervisor.directory.state import load_cluster_map, write_initial_state
 from pycluster.supervisor.links.probe import Target
 from pycluster.supervisor.tree import early_handover
-from pycluster.supervisor.tree.early_handover import hand_over_early, is_earlier
+from pycluster.supervisor.tree.early_handover import runs_legacy_version, switch_over_early
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
 PRIMARY, REPLICA = CONFIG.nodes
@@ -24,7 +24,7 @@ PRIMARY, REPLICA = CONFIG.nodes
 def directory(tmp_path: Path) -> ClusterDirectory:
     directory = ClusterDirectory(tmp_path / "data")
     directory.make()
-    write_first_state(directory, CONFIG)
+    write_initial_state(directory, CONFIG)
     directory.create(CONFIG)
     return directory
 
@@ -59,13 +59,13 @@ def test_a_whole_replica_is_asked_to_lead(
         early_handover, "load_cluster_map", lambda _directory: attrs.evolve(cluster_map, shards=shards)
     )
     monkeypatch.setattr(early_handover, "execute", execute)
-    assert hand_over_early(directory, CONFIG, node) is has_taken_over
+    assert switch_over_early(directory, CONFIG, node) is has_taken_over
     assert asked == ([] if reply is None else [REPLICA.port])
 
 
 def test_who_does_not_say_that_it_leaves_a_file_is_of_an_earlier_version(directory: ClusterDirectory) -> None:
     record = directory.node_file(PRIMARY)
     record.write_text('{"formats": {"bus.state": 1}}')
-    assert is_earlier(directory, PRIMARY)
+    assert runs_legacy_version(directory, PRIMARY)
     record.write_text(json.dumps(release_record()))
-    assert not is_earlier(directory, PRIMARY)
+    assert not runs_legacy_version(directory, PRIMARY)

@@ -8,10 +8,10 @@ import pytest
 from pycluster.supervisor.commands.node import node
 from pycluster.supervisor.directory.cluster_config import ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.plan.exposure import notes_on_exposure, notes_on_memcached, notes_on_password
+from pycluster.supervisor.plan.exposure import exposure_warnings, memcached_auth_notes, password_warnings
 from pycluster.supervisor.plan.up_options import UpOptions
-from pycluster.supervisor.settings.memcached_ports import read_memcached_ports
-from pycluster.supervisor.settings.open_users import open_users
+from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
+from pycluster.supervisor.settings.open_users import passwordless_users
 
 
 @pytest.mark.parametrize(
@@ -34,7 +34,7 @@ def test_it_is_said_where_nobody_has_to_log_in(
     tmp_path: Path, bind: str, settings: dict[str, str], is_said: bool
 ) -> None:
     config = UpOptions(nodes=1, replicas=0, bind=bind, settings=settings).new_config()
-    notes = notes_on_exposure(ClusterDirectory(tmp_path), config)
+    notes = exposure_warnings(ClusterDirectory(tmp_path), config)
     assert len(notes) == is_said
     assert all(note.endswith("--requirepass-file FILE` sets one") for note in notes)
 
@@ -42,7 +42,7 @@ def test_it_is_said_where_nobody_has_to_log_in(
 def test_a_default_user_of_all_hosts_gets_its_password_by_acl(tmp_path: Path) -> None:
     config = UpOptions(nodes=1, replicas=0, bind="*").new_config()
     common = {"user default": ClusterWideValue(value="on nopass ~* +@all", version=3)}
-    [note] = notes_on_exposure(ClusterDirectory(tmp_path), config.with_cluster_wide_values(common))
+    [note] = exposure_warnings(ClusterDirectory(tmp_path), config.with_cluster_wide_values(common))
     assert "acl set default resetpass '>PASSWORD'" in note
 
 
@@ -63,7 +63,7 @@ def test_a_password_for_a_default_user_who_is_off_is_of_no_use(
     file.write_text(f"user {users}\n" if users else "")
     for settings in ({"user": users}, {"aclfile": str(file)}):
         config = UpOptions(nodes=1, replicas=0, settings={"requirepass": "secret", **settings}).new_config()
-        assert bool(notes_on_password(config)) is is_said
+        assert bool(password_warnings(config)) is is_said
 
 
 @pytest.mark.parametrize(
@@ -77,10 +77,10 @@ def test_a_password_for_a_default_user_who_is_off_is_of_no_use(
     ],
 )
 def test_memcacheds_clients_are_told_how_to_log_in(settings: dict[str, str], is_said: bool) -> None:
-    ports = read_memcached_ports(["11211"]).ports
+    ports = parse_memcached_ports(["11211"]).ports
     config = UpOptions(memcached_ports=ports, settings=settings).new_config()
-    assert bool(notes_on_memcached(config)) is is_said
-    assert notes_on_memcached(UpOptions(settings=settings).new_config()) == []
+    assert bool(memcached_auth_notes(config)) is is_said
+    assert memcached_auth_notes(UpOptions(settings=settings).new_config()) == []
 
 
 @pytest.mark.parametrize(
@@ -95,7 +95,7 @@ def test_memcacheds_clients_are_told_how_to_log_in(settings: dict[str, str], is_
 def test_an_acl_file_may_let_anybody_in(tmp_path: Path, text: str, users: list[str]) -> None:
     file = tmp_path / "users.acl"
     file.write_text(text)
-    assert open_users({"aclfile": str(file)}) == users
+    assert passwordless_users({"aclfile": str(file)}) == users
 
 
 @pytest.mark.parametrize(("bind", "is_said"), [("*", True), ("127.0.0.1 ::1", False)])
@@ -122,6 +122,6 @@ def test_a_node_alone_says_so_too(
 def test_public_console_without_a_password_gets_a_warning(tmp_path, address, settings, remedy):
     config = UpOptions(nodes=1, replicas=0, settings=settings).new_config()
     config = attrs.evolve(config, console_bind=address, console_port=8080)
-    notes = notes_on_exposure(ClusterDirectory(tmp_path), config)
+    notes = exposure_warnings(ClusterDirectory(tmp_path), config)
     assert len(notes) == (remedy is not None)
     assert all(remedy in note and "up --console-port 8080" in note for note in notes)

@@ -6,11 +6,11 @@ import pytest
 import trio
 from trio.testing import MockClock, memory_stream_pair
 
-from pycluster.supervisor.console.watch import Watch
+from pycluster.supervisor.console.watch import ClusterMonitor
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.links.kept_link import KeptLink
-from pycluster.supervisor.metrics.process import Metrics
+from pycluster.supervisor.links.kept_link import NodeConnection
+from pycluster.supervisor.metrics.process import MetricsHandler
 from pycluster.supervisor.report.node_replies import ProbeError
 from pycluster.supervisor.web.http_server import HttpServer, Request, Response
 
@@ -33,13 +33,13 @@ async def test_the_console_looks_again_after_what_it_cannot_read(
 ) -> None:
     looks: list[float] = []
 
-    async def look(_watch: Watch) -> None:
+    async def look(_watch: ClusterMonitor) -> None:
         looks.append(autojump_clock.current_time())
         raise KeyError("count")
 
-    monkeypatch.setattr(Watch, "_look", look)
+    monkeypatch.setattr(ClusterMonitor, "_poll", look)
     with trio.move_on_after(5):
-        await Watch(ClusterDirectory(tmp_path)).run()
+        await ClusterMonitor(ClusterDirectory(tmp_path)).run()
     assert len(looks) > 1
 
 
@@ -51,8 +51,8 @@ async def test_metrics_report_only_the_outage_when_no_node_can_authenticate(tmp_
         host="127.0.0.1", port=7000, nodes=1, replicas=0, settings={}, log_format="text"
     )
     monkeypatch.setattr(ClusterDirectory, "load", lambda _directory: config)
-    monkeypatch.setattr(KeptLink, "ask", no_answer)
+    monkeypatch.setattr(NodeConnection, "query", no_answer)
     request = Request(method="GET", path="/metrics", headers={}, is_local=True)
-    response = await Metrics(ClusterDirectory(tmp_path)).respond(request)
+    response = await MetricsHandler(ClusterDirectory(tmp_path)).respond(request)
     samples = [line for line in response.body.decode().splitlines() if not line.startswith("#")]
     assert samples == ['redis_up{instance="127.0.0.1:7000"} 0']

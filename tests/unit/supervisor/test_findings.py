@@ -8,11 +8,11 @@ import pytest
 
 from pycluster.files.first_state import STATE_NAME
 from pycluster.files.view_file import VIEW_NAME
-from pycluster.supervisor.commands.doctor import mend
+from pycluster.supervisor.commands.doctor import repair
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import write_first_state
-from pycluster.supervisor.look.examination import examine, read_files
-from pycluster.supervisor.look.findings import Files, Finding, in_files, lasting
+from pycluster.supervisor.directory.state import write_initial_state
+from pycluster.supervisor.look.examination import read_files, run_checks
+from pycluster.supervisor.look.findings import ClusterFiles, Finding, check_files, persistent_findings
 from pycluster.supervisor.look.remedies import Remedy, redis_cli
 from pycluster.supervisor.plan.up_options import UpOptions
 
@@ -28,25 +28,25 @@ def words(command: str) -> str:
 def directory(tmp_path: Path) -> ClusterDirectory:
     """The directory of a cluster that has been up."""
     directory = ClusterDirectory(tmp_path)
-    write_first_state(directory, CONFIG)
+    write_initial_state(directory, CONFIG)
     directory.write(CONFIG)
     directory.bus_log.touch()
     return directory
 
 
-def found(files: Files) -> list[tuple[str, str]]:
+def found(files: ClusterFiles) -> list[tuple[str, str]]:
     """Where something is wrong, and what it is a case of."""
-    return [(finding.kind, finding.where) for finding in in_files(files, words)]
+    return [(finding.kind, finding.where) for finding in check_files(files, words)]
 
 
 def test_whole_files_have_no_findings(directory: ClusterDirectory) -> None:
-    assert examine(directory, CONFIG, words) == []
+    assert run_checks(directory, CONFIG, words) == []
 
 
 def test_a_cluster_that_has_not_been_up_misses_no_state(directory: ClusterDirectory) -> None:
     directory.bus_log.unlink()
     (directory.path / STATE_NAME).unlink()
-    assert examine(directory, CONFIG, words) == []
+    assert run_checks(directory, CONFIG, words) == []
 
 
 @pytest.mark.parametrize(("content", "problem"), [(None, "is lost"), (b"bytes", "is damaged")])
@@ -57,7 +57,7 @@ def test_a_lost_or_damaged_state_is_found_with_the_command_that_makes_it_again(
     path.unlink()
     if content is not None:
         path.write_bytes(content)
-    [finding] = examine(directory, CONFIG, words)
+    [finding] = run_checks(directory, CONFIG, words)
     assert (finding.kind, finding.command) == ("state", "pycluster up --detach --rebuild-state")
     assert finding.problem.startswith(problem)
 
@@ -68,9 +68,9 @@ def test_a_lost_state_is_not_made_again_where_other_hosts_may_go_on(
     config = attrs.evolve(CONFIG, bus_port=17000, bus_secret="secret")
     directory.write(config)
     (directory.path / STATE_NAME).unlink()
-    [finding] = examine(directory, config, words)
+    [finding] = run_checks(directory, config, words)
     assert (finding.command, "let it join again" in finding.remedy.action) == ("", True)
-    assert mend(directory, config, [finding]) == []
+    assert repair(directory, config, [finding]) == []
     assert "not made again" in capsys.readouterr().err
     assert not (directory.path / STATE_NAME).exists()
 
@@ -78,7 +78,7 @@ def test_a_lost_state_is_not_made_again_where_other_hosts_may_go_on(
 def test_a_state_that_cannot_be_read_is_found(directory: ClusterDirectory) -> None:
     (directory.path / STATE_NAME).unlink()
     (directory.path / STATE_NAME).mkdir()
-    [finding] = examine(directory, CONFIG, words)
+    [finding] = run_checks(directory, CONFIG, words)
     assert finding.problem == "cannot be used: Is a directory"
 
 
@@ -86,12 +86,12 @@ def test_nodes_that_only_one_of_the_two_files_names_are_found(directory: Cluster
     files = read_files(directory, CONFIG)
     fewer = CONFIG.without_nodes([CONFIG.nodes[3].node_id])
     assert found(attrs.evolve(files, config=fewer)) == [("nodes", "cluster.json")]
-    [finding] = in_files(attrs.evolve(files, config=fewer, is_up=True), words)
+    [finding] = check_files(attrs.evolve(files, config=fewer, is_up=True), words)
     forgotten = CONFIG.nodes[3].node_id
     assert finding.command == f"redis-cli -h 127.0.0.1 -p 7000 cluster forget {forgotten}"
-    assert files.agreed is not None
-    lacking = attrs.evolve(files.agreed, nodes=files.agreed.nodes[:3])
-    assert found(attrs.evolve(files, agreed=lacking)) == [("nodes", "bus.state")]
+    assert files.committed_view is not None
+    lacking = attrs.evolve(files.committed_view, nodes=files.committed_view.nodes[:3])
+    assert found(attrs.evolve(files, committed_view=lacking)) == [("nodes", "bus.state")]
 
 
 def test_nodes_of_other_hosts_need_not_be_in_the_file_of_this_one(directory: ClusterDirectory) -> None:
@@ -116,7 +116,7 @@ def test_only_what_two_looks_have_found_lasts() -> None:
         Finding(kind="old-version", where="7000", problem="version 6", remedy=remedy),
         Finding(kind="a", where="c", problem="", remedy=remedy),
     ]
-    assert lasting(first, second) == second[:1]
+    assert persistent_findings(first, second) == second[:1]
 
 
 @pytest.mark.parametrize("remedy", [{}, {"remedy": None}, {"remedy": ""}])
@@ -131,7 +131,7 @@ def test_remedy_requires_an_action() -> None:
 
 
 def test_remedy_starts_a_stopped_cluster_first(directory: ClusterDirectory) -> None:
-    [finding] = examine(directory, CONFIG.without_nodes([CONFIG.nodes[3].node_id]), words)
+    [finding] = run_checks(directory, CONFIG.without_nodes([CONFIG.nodes[3].node_id]), words)
     assert finding.command.startswith("pycluster up --detach && redis-cli ")
 
 

@@ -23,14 +23,14 @@ from pycluster.runtime import clock
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import write_first_state
+from pycluster.supervisor.directory.state import write_initial_state
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.links.probe import Target
-from pycluster.supervisor.plan.ports import bind_problem, free_port_range
+from pycluster.supervisor.plan.ports import bind_errno, free_port_range
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.report.node_replies import NodeReply, NodeRole
 from pycluster.supervisor.tree import growth, keeper, tree
-from pycluster.supervisor.tree.growth import Growth, RefusedError
+from pycluster.supervisor.tree.growth import Membership, RefusedError
 
 
 class SleepingForker:
@@ -64,7 +64,7 @@ class Host:
     forker: SleepingForker
 
     @asynccontextmanager
-    async def supervised(self) -> AsyncIterator[tuple[Growth, tree.ProcessTree]]:
+    async def supervised(self) -> AsyncIterator[tuple[Membership, tree.ProcessTree]]:
         """A supervisor at work."""
         config = self.directory.load()
         assert config is not None
@@ -81,7 +81,7 @@ class Host:
             with trio.fail_after(WAIT_TIMEOUT_S):
                 tasks.start_soon(processes.run)
                 await processes.wait_serving()
-                yield Growth(self.directory, processes, self.share_anew), processes
+                yield Membership(self.directory, processes, self.share_anew), processes
             tasks.cancel_scope.cancel()
 
     async def share_anew(self, _before: ClusterConfig) -> None:
@@ -111,7 +111,7 @@ async def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
     )
     directory = ClusterDirectory(tmp_path / "data")
     directory.make()
-    write_first_state(directory, config)
+    write_initial_state(directory, config)
     directory.create(config)
     forker = SleepingForker()
 
@@ -126,8 +126,8 @@ async def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
     def end(_target: Target, identity: ProcessIdentity) -> None:
         forker.processes[identity.pid].kill()
 
-    monkeypatch.setattr(keeper, "ask", ask)
-    monkeypatch.setattr(growth, "FAREWELL_S", 0)
+    monkeypatch.setattr(keeper, "probe_node", ask)
+    monkeypatch.setattr(growth, "REDIRECT_GRACE_S", 0)
     for module in (tree, growth):
         monkeypatch.setattr(module, "end_without_saving", end)
     async with trio.open_nursery() as tasks:
@@ -178,7 +178,7 @@ async def test_a_full_disk_changes_nothing_and_is_no_wrong_input(
         assert (host.directory.load(), len(processes.nodes)) == (host.config, 2)
         assert not host.directory.node_directory(plain).exists()
         # Nobody waits at a port that nobody serves.
-        assert bind_problem(host.config.bind, plain.plain_port) is None
+        assert bind_errno(host.config.bind, plain.plain_port) is None
 
 
 async def test_a_node_that_the_cluster_needs_stays(host: Host) -> None:

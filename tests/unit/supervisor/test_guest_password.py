@@ -5,7 +5,7 @@ from hashlib import sha256
 import pytest
 
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.tree.guest_password import NO_PASSWORD, PROTECTED, password_of
+from pycluster.supervisor.tree.guest_password import NO_PASSWORD, PROTECTED, derive_join_password
 
 
 def user(*passwords: str, flags: tuple[str, ...] = ("on",), commands: str = "+@all") -> dict[str, object]:
@@ -31,7 +31,7 @@ OPEN = user(flags=("on", "nopass"))
 def test_the_password_is_one_by_which_everything_is_allowed(
     settings: dict[str, str], default: dict[str, object], password: str
 ) -> None:
-    assert password_of(settings, default, "10.0.0.2") == password
+    assert derive_join_password(settings, default, "10.0.0.2") == password
 
 
 @pytest.mark.parametrize(
@@ -45,14 +45,14 @@ def test_the_password_is_one_by_which_everything_is_allowed(
 )
 def test_who_may_do_less_lets_nobody_join(settings: dict[str, str], default: dict[str, object]) -> None:
     with pytest.raises(InputError) as caught:
-        password_of(settings, default, "10.0.0.2")
+        derive_join_password(settings, default, "10.0.0.2")
     assert str(caught.value) == NO_PASSWORD
 
 
 def test_a_protected_node_without_a_password_is_joined_from_its_own_host() -> None:
     settings = {"protected-mode": "yes"}
-    assert password_of(settings, OPEN, "127.0.0.1") == ""
-    assert password_of(settings, OPEN, "") == ""
+    assert derive_join_password(settings, OPEN, "127.0.0.1") == ""
+    assert derive_join_password(settings, OPEN, "") == ""
     with pytest.raises(InputError, match="protected mode") as caught:
-        password_of(settings, OPEN, "10.0.0.2")
+        derive_join_password(settings, OPEN, "10.0.0.2")
     assert str(caught.value) == PROTECTED

@@ -7,13 +7,13 @@ from pycluster.cluster.charter.charter import HostRecord
 from pycluster.files.first_state import STATE_NAME
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.look import news
-from pycluster.supervisor.look.happenings import changes_between
+from pycluster.supervisor.look.happenings import events_between
 
 OTHER, THIRD = "b" * 40, "c" * 40
 
 
 def told(before, after):
-    return [str(each) for each in changes_between(before, after, unix_ms=1)]
+    return [str(each) for each in events_between(before, after, unix_ms=1)]
 
 
 def test_a_lost_host_and_who_votes_without_it():
@@ -46,14 +46,14 @@ async def test_a_change_of_primary_is_told_though_no_history_has_it(tmp_path, mo
         shards=(attrs.evolve(shard, primary_id=replica.node_id, in_sync_set=()), *before.shards[1:]),
     )
     (tmp_path / STATE_NAME).touch()
-    monkeypatch.setattr(news, "HISTORY_LATE_MS", 0)
-    following = news.News(ClusterDirectory(tmp_path))
+    monkeypatch.setattr(news, "HISTORY_WAIT_MS", 0)
+    following = news.EventWatcher(ClusterDirectory(tmp_path))
     monkeypatch.setattr(news, "load_cluster_map", lambda _directory: before)
-    assert await following.look() == []
+    assert await following.poll() == []
     (tmp_path / STATE_NAME).rename(tmp_path / "old")
     (tmp_path / STATE_NAME).touch()
     monkeypatch.setattr(news, "load_cluster_map", lambda _directory: after)
-    (told,) = await following.look()
+    (told,) = await following.poll()
     names = before.names
     assert (
         str(told)

@@ -7,7 +7,7 @@ import pytest
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics import host_samples
-from pycluster.supervisor.metrics.page import Page
+from pycluster.supervisor.metrics.page import MetricsPage
 
 UP, DOWN = "a" * 40, "b" * 40
 
@@ -19,9 +19,9 @@ def test_lost_hosts_and_an_expired_lease_are_reported(tmp_path, monkeypatch, lea
         HostRecord(host_id=DOWN, bus_host="two", bus_port=17000, is_fenced=True),
     ]
     memory = SimpleNamespace(known=SimpleNamespace(hosts=hosts))
-    monkeypatch.setattr(host_samples, "load_memory", lambda _directory: memory)
+    monkeypatch.setattr(host_samples, "load_persistent_state", lambda _directory: memory)
     monkeypatch.setattr(host_samples, "read_page", lambda _path: (lease_until_ms, ""))
-    page = Page()
+    page = MetricsPage()
     host_samples.add_hosts(page, ClusterDirectory(tmp_path))
     assert [line for line in page.encode().decode().splitlines() if not line.startswith("#")] == [
         f"pycluster_has_quorum {has_quorum}",

@@ -5,11 +5,11 @@ from typing import Any
 import attrs
 import pytest
 
-from pycluster.supervisor.commands.hotkeys import lines_of
+from pycluster.supervisor.commands.hotkeys import format_table
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
-from pycluster.supervisor.figures.hot_keys import HotKey, HotKeysQuestion, OwnedKey, keys_of_all
-from pycluster.supervisor.report.key_names import shown
+from pycluster.supervisor.figures.gathering import NodeResult, Sample
+from pycluster.supervisor.figures.hot_keys import ClusterKey, HotKey, HotKeysQuery, merge_hot_keys
+from pycluster.supervisor.report.key_names import format_key
 from pycluster.supervisor.report.node_replies import ProbeError
 
 
@@ -24,16 +24,16 @@ def test_copies_of_a_shard_are_added_and_other_shards_stay_apart() -> None:
         NodePlan(node_id="b", port=7001, replica_of="a"),
         NodePlan(node_id="c", port=7002, plain_port=6379),
     ]
-    question = HotKeysQuestion.about(["READS", "WRITES"], 5)
+    question = HotKeysQuery.for_lists(["READS", "WRITES"], 5)
     said = [[[reply("k", 100, 9)], [reply("k", 100, 9)]], [[reply("k", 50)], []], [[reply("k", 120)], []]]
     answers = [
-        NodeAnswer(plan=plan, host="::1", figures=question.read(replies))
+        NodeResult(plan=plan, host="::1", value=question.parse(replies))
         for plan, replies in zip(plans, said, strict=True)
     ]
     config = ClusterConfig(
         cluster_id="c" * 40, secret="", host="::1", port=7000, replicas=1, nodes=tuple(plans)
     )
-    keys = keys_of_all(Gathered(config=config, answers=tuple(answers), bus=None), by_size=False)
+    keys = merge_hot_keys(Sample(config=config, results=tuple(answers), bus=None), by_size=False)
     assert [(each.key.reads_per_s, each.key.writes_per_s, each.owner, each.plain_port) for each in keys] == [
         (150, 9, "7000", 0),
         (120, 0, "7002", 6379),
@@ -42,7 +42,7 @@ def test_copies_of_a_shard_are_added_and_other_shards_stay_apart() -> None:
 
 def test_a_node_that_refuses_is_named_with_its_reason() -> None:
     with pytest.raises(ProbeError, match="unknown subcommand"):
-        HotKeysQuestion.about(["READS"], 5).read([Exception("ERR unknown subcommand 'TOP'")])
+        HotKeysQuery.for_lists(["READS"], 5).parse([Exception("ERR unknown subcommand 'TOP'")])
 
 
 def test_json_has_names_that_are_no_text_twice() -> None:
@@ -56,21 +56,21 @@ def test_keys_of_a_plain_port_are_told_apart_by_database() -> None:
         attrs.evolve(owned("same"), key=attrs.evolve(owned("same").key, db=db), plain_port=6379)
         for db in (0, 2)
     ]
-    assert ["db 2" in line for line in lines_of(keys, width=100)[1:]] == [False, True]
+    assert ["db 2" in line for line in format_table(keys, width=100)[1:]] == [False, True]
 
 
-def owned(name: str) -> OwnedKey:
+def owned(name: str) -> ClusterKey:
     key = HotKey(name=name, db=0, slot=12182, reads_per_s=12_345, writes_per_s=7, size_bytes=2**21)
-    return OwnedKey(key=key, owner="7000")
+    return ClusterKey(key=key, owner="7000")
 
 
 def test_lines_fit_a_terminal_and_names_are_cut_visibly() -> None:
-    lines = lines_of([owned("session:1"), owned("x" * 500)], width=80)
+    lines = format_table([owned("session:1"), owned("x" * 500)], width=80)
     assert lines[0].split() == ["key", "reads/s", "writes/s", "size", "slot", "owner"]
     assert lines[1].split() == ["session:1", "12.3k", "7", "2.0M", "12182", "7000"]
     assert max(map(len, lines)) == 80
     assert "x… " in lines[2]
-    lines = lines_of([owned("x" * 500), owned("short")], width=None)
+    lines = format_table([owned("x" * 500), owned("short")], width=None)
     assert "x" * 500 in lines[1]
     assert len(lines[2]) < 120
 
@@ -87,9 +87,9 @@ def test_lines_fit_a_terminal_and_names_are_cut_visibly() -> None:
     ],
 )
 def test_names_are_shown_as_what_they_are(name: bytes, expected: str) -> None:
-    assert shown(name.decode("utf-8", "surrogateescape")) == expected
+    assert format_key(name.decode("utf-8", "surrogateescape")) == expected
 
 
 def test_a_name_of_wide_characters_is_cut_by_the_places_that_they_take() -> None:
-    assert shown("鍵" * 10, width=9) == "鍵" * 4 + "…"
-    assert shown("\n" * 10, width=9) == "\\x0a\\x0a…"
+    assert format_key("鍵" * 10, width=9) == "鍵" * 4 + "…"
+    assert format_key("\n" * 10, width=9) == "\\x0a\\x0a…"

@@ -7,7 +7,13 @@ import pytest
 import trio
 from trio.testing import memory_stream_pair, wait_all_tasks_blocked
 
-from pycluster.supervisor.web.http_server import HEAD_BYTES_MAX, IDLE_S, READERS_MAX, HttpServer, Response
+from pycluster.supervisor.web.http_server import (
+    CONNECTIONS_MAX,
+    HEAD_BYTES_MAX,
+    IDLE_TIMEOUT_S,
+    HttpServer,
+    Response,
+)
 
 GET = b"GET /page?query HTTP/1.1\r\nHost: localhost\r\n"
 
@@ -57,7 +63,7 @@ async def test_head_response_has_a_length_and_no_body(autojump_clock):
 async def test_incomplete_request_times_out(autojump_clock):
     began_s = trio.current_time()
     assert await exchange(GET) == b""
-    assert trio.current_time() - began_s == IDLE_S
+    assert trio.current_time() - began_s == IDLE_TIMEOUT_S
 
 
 async def test_oldest_connection_is_closed_at_the_limit():
@@ -68,7 +74,7 @@ async def test_oldest_connection_is_closed_at_the_limit():
         closed.append(number)
 
     async with trio.open_nursery() as tasks:
-        for number in range(READERS_MAX + 1):
+        for number in range(CONNECTIONS_MAX + 1):
             tasks.start_soon(partial(serve, number))
             await wait_all_tasks_blocked()
         assert closed == [0]

@@ -12,7 +12,7 @@ from pycluster.client.errors import ClusterError
 from pycluster.node.replication.handshake import HandshakeError, ReplicaInfo
 from pycluster.node.replication.replication import PrimaryAddress, connect
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.links.probe import Target, ask, ask_blocking, client_settings_of, execute
+from pycluster.supervisor.links.probe import Target, client_options, execute, probe_node, probe_node_blocking
 from pycluster.supervisor.report.node_replies import ProbeError
 
 PASSWORD = "the password of all"
@@ -72,15 +72,15 @@ def follow(config: ClusterConfig, target: Target) -> None:
 
 
 def use(config: ClusterConfig, target: Target) -> None:
-    with Cluster(target.host, target.port, timeout_s=0.3, **client_settings_of(config)) as client:
+    with Cluster(target.host, target.port, timeout_s=0.3, **client_options(config)) as client:
         client.ping()
 
 
 @pytest.mark.parametrize(
     "talk",
     [
-        lambda _config, target: ask_blocking(target),
-        lambda _config, target: trio.run(ask, target),
+        lambda _config, target: probe_node_blocking(target),
+        lambda _config, target: trio.run(probe_node, target),
         lambda _config, target: execute(target, [("SHUTDOWN",)]),
         follow,
         use,
@@ -99,7 +99,7 @@ def test_who_takes_a_nodes_port_is_told_neither_secret_nor_password(
         log_format="text",
     )
     with pytest.raises((ProbeError, OSError, HandshakeError, ClusterError)):
-        talk(config, Target.to(config, config.nodes[0]))
+        talk(config, Target.for_local_node(config, config.nodes[0]))
     assert b"CHALLENGE" in impostor.heard
     for told in (config.secret, PASSWORD, "SHUTDOWN", "PSYNC"):
         assert told.encode() not in impostor.heard

@@ -12,18 +12,18 @@ from pycluster.bus.runner.runner import NO_QUORUM
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.cluster.messages.hosts import ClusterInfoReply, JoinReply, JoinRequest
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look.host_notes import host_lines, is_needed
+from pycluster.supervisor.look.host_notes import host_lines, is_needed_for_quorum
 from pycluster.supervisor.plan.host_options import HostOptions, read_secret
-from pycluster.supervisor.plan.joining import Guest, Invitation, UnreachableError
+from pycluster.supervisor.plan.joining import JoiningHost, JoinTarget, UnreachableError
 from pycluster.supervisor.plan.up_options import UpOptions
 
 SECRET = "known to all of them"
 SETTINGS = {"maxmemory": "100mb", "aclfile": "/etc/users.acl", "consistency": "acknowledged"}
 
 
-def guest() -> Guest:
-    return Guest(
-        Invitation(host="10.0.0.1", port=17000, secret=SECRET),
+def guest() -> JoiningHost:
+    return JoiningHost(
+        JoinTarget(host="10.0.0.1", port=17000, secret=SECRET),
         PeerIdentity(host_id="b" * 40, bus_host="10.0.0.2", bus_port=17000),
         ClusterInfoReply(
             cluster_map=planned_cluster_map(),
@@ -44,7 +44,7 @@ def guest() -> Guest:
     ],
 )
 def test_an_invitation_names_a_bus(address: str, host: str, port: int) -> None:
-    invitation = Invitation.read(address, SECRET, {})
+    invitation = JoinTarget.parse(address, SECRET, {})
     assert (invitation.host, invitation.port) == (host, port)
     assert SECRET not in repr(invitation)
 
@@ -52,7 +52,7 @@ def test_an_invitation_names_a_bus(address: str, host: str, port: int) -> None:
 @pytest.mark.parametrize("address", ["", "10.0.0.1", ":17000", "10.0.0.1:", "10.0.0.1:70000", "10.0.0.1:x"])
 def test_what_names_no_bus_is_refused(address: str) -> None:
     with pytest.raises(InputError, match="HOST:BUSPORT"):
-        Invitation.read(address, SECRET, {})
+        JoinTarget.parse(address, SECRET, {})
 
 
 def test_a_host_has_a_copy_of_what_is_behind_a_plain_port_and_serves_it() -> None:
@@ -62,14 +62,14 @@ def test_a_host_has_a_copy_of_what_is_behind_a_plain_port_and_serves_it() -> Non
     visitor.cluster = attrs.evolve(
         visitor.cluster, cluster_map=attrs.evolve(visitor.cluster.cluster_map, shards=shards)
     )
-    config = UpOptions(bind="10.0.0.2").config_of(visitor)
+    config = UpOptions(bind="10.0.0.2").config_for_join(visitor)
     assert [(plan.replica_of, plan.plain_port) for plan in config.nodes if plan.plain_port] == [
         (last.primary_id, 6379)
     ]
     assert (config.plain_ports, config.relayed_ports) == ((6379,), ())
-    assert UpOptions(bind="10.0.0.2", nodes=1).config_of(visitor).plain_ports == (6379,)
+    assert UpOptions(bind="10.0.0.2", nodes=1).config_for_join(visitor).plain_ports == (6379,)
     with pytest.raises(InputError, match="port 6379 is a plain port of the cluster"):
-        UpOptions(bind="10.0.0.2", port=6378).config_of(visitor)
+        UpOptions(bind="10.0.0.2", port=6378).config_for_join(visitor)
 
 
 def test_a_host_replicates_each_shard_unless_it_is_told_otherwise() -> None:
@@ -94,11 +94,11 @@ def test_the_part_of_a_host_is_planned_by_what_the_cluster_is() -> None:
     up_options = UpOptions(
         bind="10.0.0.2", port=7100, hosts=HostOptions(join="10.0.0.1:17000", secret=SECRET)
     )
-    config = up_options.config_of(guest())
+    config = up_options.config_for_join(guest())
     assert (config.secret, config.bus_secret) == ("of nodes", SECRET)
     assert (config.public_host, config.bus_port, len(config.nodes)) == ("10.0.0.2", 17000, 3)
     with pytest.raises(InputError, match="is a node's"):
-        attrs.evolve(up_options, port=17000).config_of(guest())
+        attrs.evolve(up_options, port=17000).config_for_join(guest())
     for announced, host in (("cache-2", "cache-2"), (None, "cache-2"), ("", "10.0.0.2")):
         config = HostOptions(announce_host=announced).applied_to(config)
         assert config.public_host == host
@@ -108,11 +108,11 @@ def test_a_host_shares_its_memory_as_the_others_do_unless_it_is_told_otherwise()
     visitor = guest()
     ports = {"6379": {"maxmemory": "100mb"}}
     visitor.cluster = attrs.evolve(visitor.cluster, settings={}, cache="60%", port_settings=ports)
-    config = UpOptions(bind="10.0.0.2").config_of(visitor)
+    config = UpOptions(bind="10.0.0.2").config_for_join(visitor)
     assert (config.cache, config.port_settings) == ("60%", {6379: {"maxmemory": "100mb"}})
-    config = UpOptions(bind="10.0.0.2", settings={"maxmemory": "50mb"}).config_of(visitor)
+    config = UpOptions(bind="10.0.0.2", settings={"maxmemory": "50mb"}).config_for_join(visitor)
     assert (config.cache, config.settings["maxmemory"]) == ("", "50mb")
-    config = UpOptions(bind="10.0.0.2", cache="1gb").config_of(guest())
+    config = UpOptions(bind="10.0.0.2", cache="1gb").config_for_join(guest())
     assert (config.cache, config.settings) == ("1gb", {"consistency": "acknowledged"})
 
 
@@ -122,7 +122,7 @@ def test_a_host_shares_its_memory_as_the_others_do_unless_it_is_told_otherwise()
 )
 def test_what_is_missing_for_joining_is_named(up_options: dict[str, Any], complaint: str) -> None:
     with pytest.raises(InputError, match=complaint):
-        HostOptions(**up_options).arrive("127.0.0.1", 7000, {})
+        HostOptions(**up_options).contact_cluster("127.0.0.1", 7000, {})
 
 
 @pytest.mark.parametrize(("text", "complaint"), [("short", "characters or more"), (None, "No such file")])
@@ -147,16 +147,16 @@ def test_status_says_which_host_the_cluster_cannot_do_without() -> None:
 
 def test_a_host_is_needed_while_the_others_are_no_majority_without_it() -> None:
     cluster_map = planned_cluster_map()
-    assert not is_needed(cluster_map, HOST_ID), "there is nobody else"
+    assert not is_needed_for_quorum(cluster_map, HOST_ID), "there is nobody else"
     second, third = (HostRecord(host_id=digit * 40) for digit in "bc")
     two = attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, second))
-    assert is_needed(two, HOST_ID)
-    assert not is_needed(two, second.host_id), "it does not vote"
+    assert is_needed_for_quorum(two, HOST_ID)
+    assert not is_needed_for_quorum(two, second.host_id), "it does not vote"
     voters = (HOST_ID, second.host_id, third.host_id)
     three = attrs.evolve(two, hosts=(*two.hosts, third), voters=voters, previous_voters=voters)
-    assert not is_needed(three, HOST_ID)
+    assert not is_needed_for_quorum(three, HOST_ID)
     lost = attrs.evolve(three, hosts=(*two.hosts, attrs.evolve(third, is_fenced=True)))
-    assert is_needed(lost, HOST_ID)
+    assert is_needed_for_quorum(lost, HOST_ID)
 
 
 def test_a_host_that_replaces_the_coordinator_joins_when_there_is_another(
@@ -173,7 +173,7 @@ def test_a_host_that_replaces_the_coordinator_joins_when_there_is_another(
     )
     asked = []
 
-    def ask(there: Invitation, _me: object, request: object, _kind: object) -> tuple[Any, None, str]:
+    def ask(there: JoinTarget, _me: object, request: object, _kind: object) -> tuple[Any, None, str]:
         asked.append((there.host, type(request).__name__))
         if there.host == "10.0.0.9":
             raise UnreachableError("it is lost")
@@ -181,9 +181,9 @@ def test_a_host_that_replaces_the_coordinator_joins_when_there_is_another(
             return JoinReply(cluster_map=visitor.cluster.cluster_map), None, ""
         return attrs.evolve(visitor.cluster, coordinator=other), None, ""
 
-    monkeypatch.setattr("pycluster.supervisor.plan.joining._ask", ask)
-    monkeypatch.setattr("pycluster.supervisor.plan.joining.LOOK_S", 0)
-    visitor.join(UpOptions(bind="10.0.0.2").config_of(visitor))
+    monkeypatch.setattr("pycluster.supervisor.plan.joining._query_bus", ask)
+    monkeypatch.setattr("pycluster.supervisor.plan.joining.POLL_INTERVAL_S", 0)
+    visitor.join(UpOptions(bind="10.0.0.2").config_for_join(visitor))
     assert asked == [
         ("10.0.0.9", "JoinRequest"),
         ("10.0.0.1", "ClusterQuestion"),
@@ -210,13 +210,13 @@ def test_a_host_asks_again_when_the_others_have_chosen_a_coordinator_meanwhile(
     )
     asked = []
 
-    def ask(there: Invitation, _me: object, request: object, _kind: object) -> tuple[Any, None, str]:
+    def ask(there: JoinTarget, _me: object, request: object, _kind: object) -> tuple[Any, None, str]:
         if not isinstance(request, JoinRequest):
             return attrs.evolve(visitor.cluster, coordinator=other), None, ""
         asked.append(there.host)
         return JoinReply(problem=NO_QUORUM), None, ""
 
-    monkeypatch.setattr("pycluster.supervisor.plan.joining._ask", ask)
+    monkeypatch.setattr("pycluster.supervisor.plan.joining._query_bus", ask)
     with pytest.raises(InputError, match="could not decide"):
-        visitor.join(UpOptions(bind="10.0.0.2").config_of(visitor))
+        visitor.join(UpOptions(bind="10.0.0.2").config_for_join(visitor))
     assert asked == ["10.0.0.1", "10.0.0.3"]

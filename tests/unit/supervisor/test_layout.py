@@ -76,7 +76,7 @@ def test_a_new_cluster_saves_as_redis_does_and_a_failed_save_stops_no_writes() -
     config = _config(settings={"hz": "20"})
     assert config.settings["save"] == "3600 1 300 100 60 10000"
     assert config.settings["stop-writes-on-bgsave-error"] == "no"
-    assert config.has_files
+    assert config.has_persistence
 
 
 @pytest.mark.parametrize("chosen", ["", "900 1"])
@@ -98,8 +98,8 @@ def test_a_cluster_file_without_save_points_stays_without(tmp_path: Path) -> Non
     config = directory.load()
     assert config is not None
     assert config.settings == {}
-    assert config.was_made_to_forget
-    assert not config.with_settings({"save": ""}).was_made_to_forget
+    assert config.has_legacy_no_persistence
+    assert not config.with_settings({"save": ""}).has_legacy_no_persistence
 
 
 def test_primaries_come_first_and_replicas_follow_different_ones() -> None:

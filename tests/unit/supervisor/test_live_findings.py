@@ -11,25 +11,25 @@ from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, OpenSlot, SlotImport
 from pycluster.cluster.votes.memory import initial_cluster_map
 from pycluster.runtime import clock
-from pycluster.supervisor.directory.state import planned
+from pycluster.supervisor.directory.state import to_planned_nodes
 from pycluster.supervisor.look.findings import Finding
 from pycluster.supervisor.look.live_findings import (
-    Answer,
-    Answers,
-    Cluster,
-    in_answers,
-    in_open_slots,
-    in_shards,
-    in_users,
+    CheckContext,
+    ClusterProbe,
+    NodeProbe,
+    check_open_slots,
+    check_replies,
+    check_shards,
+    check_users,
 )
-from pycluster.supervisor.look.replication_findings import in_replication
+from pycluster.supervisor.look.replication_findings import check_replication
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.report.node_replies import NodeReply
 
 CONFIG = UpOptions(nodes=4, replicas=1, port=7000).new_config()
 HOST = clock.new_node_id()
 CLUSTER_MAP = initial_cluster_map(
-    CONFIG.cluster_id, planned(CONFIG, CONFIG.nodes), HOST, new_id=clock.new_node_id
+    CONFIG.cluster_id, to_planned_nodes(CONFIG, CONFIG.nodes), HOST, new_id=clock.new_node_id
 )
 VIEW = build_view(CLUSTER_MAP, {}, version=1)
 FIRST, SECOND = VIEW.nodes[:2]
@@ -42,9 +42,11 @@ def words(command: str) -> str:
     return f"pycluster {command}"
 
 
-def cluster_of(view: ClusterView = VIEW) -> Cluster:
+def cluster_of(view: ClusterView = VIEW) -> CheckContext:
     """A cluster whose nodes are all on this host."""
-    return Cluster(view=view, names={plan.node_id: plan.name for plan in CONFIG.nodes}, wants_replicas=True)
+    return CheckContext(
+        view=view, names={plan.node_id: plan.name for plan in CONFIG.nodes}, wants_replicas=True
+    )
 
 
 def changed(place: int, **fields: Any) -> ClusterView:
@@ -52,14 +54,14 @@ def changed(place: int, **fields: Any) -> ClusterView:
     return attrs.evolve(VIEW.with_node(attrs.evolve(VIEW.nodes[place], **fields)), version=1)
 
 
-WELL = Answer(version=VIEW.current_epoch, slots={node.node_id: node.slots for node in VIEW.nodes})
+WELL = NodeProbe(version=VIEW.current_epoch, slots={node.node_id: node.slots for node in VIEW.nodes})
 
 
-def answers_with(place: int | None = None, answer: Answer | None = None, **fields: Any) -> Answers:
+def answers_with(place: int | None = None, answer: NodeProbe | None = None, **fields: Any) -> ClusterProbe:
     """What is said in a cluster that is well, but for one node."""
     nodes = {node.node_id: WELL for node in VIEW.nodes}
     others = {} if place is None else {VIEW.nodes[place].node_id: answer}
-    return Answers(**{"bus_version": VIEW.current_epoch, "nodes": {**nodes, **others}, **fields})
+    return ClusterProbe(**{"bus_version": VIEW.current_epoch, "nodes": {**nodes, **others}, **fields})
 
 
 def kinds(findings: list[Finding]) -> list[tuple[str, str]]:
@@ -70,14 +72,14 @@ def kinds(findings: list[Finding]) -> list[tuple[str, str]]:
 def test_a_cluster_that_is_well_has_no_findings() -> None:
     cluster, answers = cluster_of(), answers_with()
     assert [
-        *in_shards(cluster, words),
-        *in_answers(cluster, answers, words),
-        *in_open_slots(cluster, answers, words),
+        *check_shards(cluster, words),
+        *check_replies(cluster, answers, words),
+        *check_open_slots(cluster, answers, words),
     ] == []
 
 
 def test_slots_of_nobody_are_found() -> None:
-    [finding] = in_shards(cluster_of(changed(0, slots=(SlotRange(10, 8191),))), words)
+    [finding] = check_shards(cluster_of(changed(0, slots=(SlotRange(10, 8191),))), words)
     assert str(finding) == (
         "slots 0-9: without an owner; remedy: repair the slots: `redis-cli --cluster fix 127.0.0.1:7000`"
     )
@@ -85,17 +87,17 @@ def test_slots_of_nobody_are_found() -> None:
 
 def test_a_primary_without_a_copy_is_found_where_there_are_to_be_some() -> None:
     view = attrs.evolve(VIEW, nodes=VIEW.nodes[:3])
-    [finding] = in_shards(cluster_of(view), words)
+    [finding] = check_shards(cluster_of(view), words)
     assert (finding.kind, finding.where) == ("no-copy", "7001")
     assert finding.command == "pycluster add-node --replica-of 7001"
     alone = attrs.evolve(VIEW, nodes=VIEW.nodes[:2])
-    assert list(in_shards(attrs.evolve(cluster_of(alone), wants_replicas=False), words)) == []
+    assert list(check_shards(attrs.evolve(cluster_of(alone), wants_replicas=False), words)) == []
 
 
 def test_copies_on_the_host_of_their_primary_are_found_where_there_are_others() -> None:
     ports = (17000, 17000, 17000, 17001)
     nodes = tuple(attrs.evolve(node, bus_port=port) for node, port in zip(VIEW.nodes, ports, strict=True))
-    findings = list(in_shards(cluster_of(attrs.evolve(VIEW, nodes=nodes)), words))
+    findings = list(check_shards(cluster_of(attrs.evolve(VIEW, nodes=nodes)), words))
     assert kinds(findings) == [("one-host", "7000")]
 
 
@@ -111,20 +113,20 @@ def test_copies_on_the_host_of_their_primary_are_found_where_there_are_others() 
     ],
 )
 def test_who_is_silent_behind_or_of_another_opinion_is_found(
-    answers: Answers, found: tuple[str, str]
+    answers: ClusterProbe, found: tuple[str, str]
 ) -> None:
-    assert kinds(list(in_answers(cluster_of(), answers, words))) == [found]
+    assert kinds(list(check_replies(cluster_of(), answers, words))) == [found]
 
 
 def test_wait_for_an_unknown_shard_is_reported() -> None:
     answers = answers_with(waits=[ShardWait(slots=(SlotRange(0, 9),), waits_for="7002")])
-    assert kinds(list(in_replication(cluster_of(), answers, words))) == [("waits", "slots 0-9")]
+    assert kinds(list(check_replication(cluster_of(), answers, words))) == [("waits", "slots 0-9")]
 
 
 def test_remedy_of_a_wait_addresses_its_cause() -> None:
-    def command(cluster: Cluster, waits_for: str, silent: int | None = None) -> str:
+    def command(cluster: CheckContext, waits_for: str, silent: int | None = None) -> str:
         answers = answers_with(silent, None, waits=[ShardWait(slots=FIRST.slots, waits_for=waits_for)])
-        [finding] = in_replication(cluster, answers, words)
+        [finding] = check_replication(cluster, answers, words)
         return finding.command
 
     noack = "replicas to acknowledge writes (NOACK)"
@@ -147,15 +149,15 @@ DISCONNECTED = attrs.evolve(WELL, reply=NodeReply(state_ok=True, myself="", role
         (answers_with(2, DISCONNECTED, stalls=[STALL]), "slots 0-8191"),
     ],
 )
-def test_stalled_replica_is_reported_once(answers: Answers, where: str) -> None:
-    [finding] = in_replication(cluster_of(), answers, words)
+def test_stalled_replica_is_reported_once(answers: ClusterProbe, where: str) -> None:
+    [finding] = check_replication(cluster_of(), answers, words)
     assert (finding.kind, finding.where, finding.command) == ("replication", where, "pycluster restart 7002")
 
 
 def test_stall_between_hosts_names_the_connection_to_allow() -> None:
     view = changed(2, host="10.0.0.2", bus_host="10.0.0.2", bus_port=17000)
-    cluster = Cluster(view=view, names={FIRST.node_id: "7000"}, wants_replicas=True)
-    [finding] = in_replication(cluster, answers_with(stalls=[STALL]), words)
+    cluster = CheckContext(view=view, names={FIRST.node_id: "7000"}, wants_replicas=True)
+    [finding] = check_replication(cluster, answers_with(stalls=[STALL]), words)
     assert str(finding) == (
         "slots 0-8191: replication is blocked; remedy: allow connections from 10.0.0.2 to 127.0.0.1:7000 in "
         "firewalls and routes; if they are allowed, run `pycluster restart 7002` on 10.0.0.2"
@@ -167,10 +169,10 @@ def test_a_node_with_another_password_than_the_others_is_found() -> None:
         frozenset({f"user default on #{digest} ~* +@all", "user ada off"}) for digest in "ab"
     )
     nodes = {node.node_id: attrs.evolve(WELL, users=usual) for node in VIEW.nodes}
-    answers = Answers(bus_version=VIEW.current_epoch, nodes=nodes)
-    assert list(in_users(cluster_of(), answers, words, lambda _name: usual)) == []
+    answers = ClusterProbe(bus_version=VIEW.current_epoch, nodes=nodes)
+    assert list(check_users(cluster_of(), answers, words, lambda _name: usual)) == []
     nodes[SECOND.node_id] = attrs.evolve(WELL, users=changed_one)
-    [finding] = in_users(cluster_of(), answers, words, lambda _name: usual)
+    [finding] = check_users(cluster_of(), answers, words, lambda _name: usual)
     assert (finding.kind, finding.where, finding.command) == ("users", "7001", "pycluster restart 7001")
     assert "for default than most nodes" in finding.problem
 
@@ -188,58 +190,58 @@ def test_a_restart_is_no_advice_where_it_brings_the_other_users_back(line: str, 
     usual, stored = frozenset({"user default on #a ~* +@all"}), frozenset({line})
     nodes = {node.node_id: attrs.evolve(WELL, users=usual) for node in VIEW.nodes}
     nodes[SECOND.node_id] = attrs.evolve(WELL, users=stored)
-    answers = Answers(bus_version=VIEW.current_epoch, nodes=nodes)
-    [finding] = in_users(cluster_of(), answers, words, lambda _name: stored)
+    answers = ClusterProbe(bus_version=VIEW.current_epoch, nodes=nodes)
+    [finding] = check_users(cluster_of(), answers, words, lambda _name: stored)
     assert finding.command == f"pycluster {command}"
 
 
 def test_configured_user_that_no_node_has_is_found() -> None:
     running = frozenset({"user default on nopass ~* +@all"})
     nodes = {node.node_id: attrs.evolve(WELL, users=running) for node in VIEW.nodes}
-    answers = Answers(bus_version=VIEW.current_epoch, nodes=nodes)
-    [finding] = in_users(cluster_of(), answers, words, lambda _name: running | {"user ada off"})
+    answers = ClusterProbe(bus_version=VIEW.current_epoch, nodes=nodes)
+    [finding] = check_users(cluster_of(), answers, words, lambda _name: running | {"user ada off"})
     assert finding.problem == "configured users are missing: ada"
     assert finding.command == "pycluster restart --rolling"
 
 
 def test_a_node_behind_a_plain_port_says_no_version_and_is_not_behind() -> None:
-    answers = answers_with(0, Answer(version=0, slots={}))
-    assert list(in_answers(cluster_of(), answers, words)) == []
+    answers = answers_with(0, NodeProbe(version=0, slots={}))
+    assert list(check_replies(cluster_of(), answers, words)) == []
 
 
 def test_an_import_stands_still_when_one_side_does_not_answer() -> None:
     slots = (SlotRange(0, 9),)
     view = changed(1, imports=(SlotImport(import_id=1, pause_version=1, source=FIRST.shard_id, slots=slots),))
-    assert list(in_open_slots(cluster_of(view), answers_with(), words)) == []
-    [finding] = in_open_slots(cluster_of(view), answers_with(0, None), words)
+    assert list(check_open_slots(cluster_of(view), answers_with(), words)) == []
+    [finding] = check_open_slots(cluster_of(view), answers_with(0, None), words)
     assert (finding.kind, finding.where) == ("import", "slots 0-9")
     assert "to 7001, and stand still: 7000 does not answer" in finding.problem
     # What has arrived by then is where it should be.
     answers = answers_with(1, attrs.evolve(WELL, stray=frozenset({SLOT})))
-    assert list(in_answers(cluster_of(view), answers, words)) == []
+    assert list(check_replies(cluster_of(view), answers, words)) == []
 
 
 def test_a_slot_that_is_open_on_both_sides_is_left_to_the_tool_that_moves_it() -> None:
     view = changed(0, open_slots=(OpenSlot(slot=SLOT, peer_id=SECOND.node_id, is_import=False),))
     importing = attrs.evolve(SECOND, open_slots=(OpenSlot(slot=SLOT, peer_id=FIRST.node_id, is_import=True),))
-    findings = list(in_open_slots(cluster_of(view.with_node(importing)), answers_with(), words))
+    findings = list(check_open_slots(cluster_of(view.with_node(importing)), answers_with(), words))
     assert kinds(findings) == [("open-slots", "7000, slot 5"), ("open-slots", "7001, slot 5")]
-    assert [finding.closes for finding in findings] == [None, None]
+    assert [finding.auto_fix for finding in findings] == [None, None]
 
 
 @pytest.mark.parametrize("other", [SECOND.node_id, "f" * 40], ids=["a node", "nobody"])
 def test_a_slot_that_is_migrating_to_where_nobody_takes_it_can_be_closed(other: str) -> None:
     view = changed(0, open_slots=(OpenSlot(slot=SLOT, peer_id=other, is_import=False),))
-    [finding] = in_open_slots(cluster_of(view), answers_with(), words)
-    assert finding.closes is not None
-    assert (finding.closes.shard_id, finding.closes.slots) == (FIRST.shard_id, (SlotRange(SLOT, SLOT),))
+    [finding] = check_open_slots(cluster_of(view), answers_with(), words)
+    assert finding.auto_fix is not None
+    assert (finding.auto_fix.shard_id, finding.auto_fix.slots) == (FIRST.shard_id, (SlotRange(SLOT, SLOT),))
 
 
 def test_a_slot_that_is_imported_from_nowhere_is_closed_only_without_keys() -> None:
     view = changed(1, open_slots=(OpenSlot(slot=SLOT, peer_id=FIRST.node_id, is_import=True),))
-    [finding] = in_open_slots(cluster_of(view), answers_with(), words)
-    assert finding.closes is not None
+    [finding] = check_open_slots(cluster_of(view), answers_with(), words)
+    assert finding.auto_fix is not None
     with_keys = attrs.evolve(WELL, stray=frozenset({SLOT}))
     for answer in (None, with_keys):
-        [finding] = in_open_slots(cluster_of(view), answers_with(1, answer), words)
-        assert finding.closes is None
+        [finding] = check_open_slots(cluster_of(view), answers_with(1, answer), words)
+        assert finding.auto_fix is None

@@ -11,7 +11,7 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.plan import live_settings
-from pycluster.supervisor.plan.live_settings import change_running, changed_settings, user_commands
+from pycluster.supervisor.plan.live_settings import apply_to_running_nodes, changed_settings, user_commands
 from pycluster.supervisor.plan.up_options import UpOptions
 
 
@@ -35,10 +35,12 @@ def test_a_node_that_does_not_say_whom_it_knows_has_missed_the_change(
 
     before = UpOptions(nodes=1, replicas=0).new_config()
     [node] = before.nodes
-    monkeypatch.setattr(adoption, "living_nodes", lambda *_: {node.node_id: None})
+    monkeypatch.setattr(adoption, "running_nodes", lambda *_: {node.node_id: None})
     monkeypatch.setattr(live_settings, "execute", execute)
     after = before.with_settings({USERS: "ada on"})
-    assert change_running(ClusterDirectory(tmp_path), before, after).missed == {node.node_id: (USERS,)}
+    assert apply_to_running_nodes(ClusterDirectory(tmp_path), before, after).unapplied_settings == {
+        node.node_id: (USERS,)
+    }
 
 
 def test_of_single_users_the_others_stay_as_a_node_has_them(
@@ -52,7 +54,7 @@ def test_of_single_users_the_others_stay_as_a_node_has_them(
 
     before = UpOptions(nodes=1, replicas=0).new_config().with_settings({USERS: "ada on\nbob on"})
     [node] = before.nodes
-    monkeypatch.setattr(adoption, "living_nodes", lambda *_: {node.node_id: None})
+    monkeypatch.setattr(adoption, "running_nodes", lambda *_: {node.node_id: None})
     monkeypatch.setattr(live_settings, "execute", execute)
     rules = {
         "user ada": ClusterWideValue(value="off", version=5),
@@ -60,7 +62,7 @@ def test_of_single_users_the_others_stay_as_a_node_has_them(
     }
     after = before.with_cluster_wide_values(rules)
     assert after.settings[USERS] == "ada off"
-    assert not change_running(ClusterDirectory(tmp_path), before, after, dropped=[*rules]).problems
+    assert not apply_to_running_nodes(ClusterDirectory(tmp_path), before, after, dropped=[*rules]).problems
     set_ada = ("ACL", "SETUSER", "ada", "reset", "off", "resetchannels", "-@all")
     assert told == [("ACL", "USERS"), set_ada, ("ACL", "DELUSER", "bob")]
 
@@ -76,7 +78,7 @@ def test_nodes_that_refuse_a_setting_for_the_same_reason_share_a_line(
 ) -> None:
     refusal = hiredis.ReplyError("ERR CONFIG SET failed")
     before = UpOptions(nodes=2, replicas=0, port=7000).new_config()
-    monkeypatch.setattr(adoption, "living_nodes", lambda *_: {node.node_id: None for node in before.nodes})
+    monkeypatch.setattr(adoption, "running_nodes", lambda *_: {node.node_id: None for node in before.nodes})
     monkeypatch.setattr(live_settings, "execute", lambda _target, commands: [refusal for _ in commands])
-    outcome = change_running(ClusterDirectory(tmp_path), before, before.with_settings({"hz": "20"}))
-    assert (outcome.problems, outcome.is_refused) == (("7000, 7001: ERR CONFIG SET failed",), True)
+    outcome = apply_to_running_nodes(ClusterDirectory(tmp_path), before, before.with_settings({"hz": "20"}))
+    assert (outcome.problems, outcome.settings_rejected) == (("7000, 7001: ERR CONFIG SET failed",), True)

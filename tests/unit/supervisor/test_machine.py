@@ -22,20 +22,20 @@ def config(maxmemory: str | None) -> ClusterConfig:
 
 def test_nodes_that_may_take_more_than_there_is_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(machine, "memory_bytes", lambda _pid: 8 << 30)
-    assert machine.notes_on_memory(config("1gb")) == machine.notes_on_memory(config(None)) == []
-    [note] = machine.notes_on_memory(config("2gb"))
+    assert machine.memory_warnings(config("1gb")) == machine.memory_warnings(config(None)) == []
+    [note] = machine.memory_warnings(config("2gb"))
     assert note.startswith("6 nodes with maxmemory 2gb may take 12.0 GiB, and there are 8.0 GiB")
 
 
 def test_a_limit_that_the_backlog_fills_is_named() -> None:
-    [note] = machine.notes_on_memory(config("7mb"))
+    [note] = machine.memory_warnings(config("7mb"))
     assert note.startswith("maxmemory 7mb includes the replication backlog")
-    assert machine.notes_on_memory(config("8mb")) == []
-    assert machine.notes_on_memory(config("8mb").with_settings({"repl-backlog-size": "20mb"})) != []
+    assert machine.memory_warnings(config("8mb")) == []
+    assert machine.memory_warnings(config("8mb").with_settings({"repl-backlog-size": "20mb"})) != []
     roomy = config("7mb").with_settings({"repl-backlog-size": "1mb"})
     alone = attrs.evolve(config("7mb"), replicas=0)
-    assert machine.notes_on_memory(roomy) == machine.notes_on_memory(alone) == []
-    assert machine.notes_on_memory(config("16mb")) == machine.notes_on_memory(config("0")) == []
+    assert machine.memory_warnings(roomy) == machine.memory_warnings(alone) == []
+    assert machine.memory_warnings(config("16mb")) == machine.memory_warnings(config("0")) == []
 
 
 def test_a_limit_that_leaves_no_files_for_clients_is_named_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -57,9 +57,9 @@ def test_others_are_told_whose_cluster_it_is(tmp_path: Path, monkeypatch: pytest
 
 def test_root_is_told_whose_directory_it_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    assert machine.notes_on_owner(tmp_path / "new") == []
+    assert machine.ownership_warnings(tmp_path / "new") == []
     monkeypatch.setattr(
         Path, "stat", lambda _path, **_options: os.stat_result([0o700, 0, 0, 0, 99_999, *[0] * 5])
     )
-    [note] = machine.notes_on_owner(tmp_path)
+    [note] = machine.ownership_warnings(tmp_path)
     assert note.startswith(f"{tmp_path} is user 99999's, who can't use the files that root makes there")

@@ -9,12 +9,12 @@ from prometheus_client.parser import text_string_to_metric_families
 from pycluster.runtime.info import info_fields
 from pycluster.supervisor.console.timeline import Timeline, point_between
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
+from pycluster.supervisor.figures.gathering import NodeResult, Sample
 from pycluster.supervisor.figures.node_figures import NodeStats
 from pycluster.supervisor.figures.overview import overview
 from pycluster.supervisor.metrics.node_samples import add_node
-from pycluster.supervisor.metrics.page import Page
-from pycluster.supervisor.report.node_replies import Conversation, ProbeError
+from pycluster.supervisor.metrics.page import MetricsPage
+from pycluster.supervisor.report.node_replies import ProbeError, StatusProbe
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=1, replicas=0, settings={}, log_format="text")
 END = ",port=7001,state=online,offset=5,lag=0,type=replica"
@@ -82,17 +82,17 @@ def test_malformed_field_crashes_no_reader(field):
     for value in MALFORMED:
         info = text_of({**FIELDS, field: value})
         with contextlib.suppress(ProbeError):
-            Conversation(is_plain=True).feed(b"$%d\r\n%s\r\n" % (len(info.encode()), info.encode()))
+            StatusProbe(is_plain=True).feed(b"$%d\r\n%s\r\n" % (len(info.encode()), info.encode()))
 
         figures = NodeStats(info=info_fields(info), cluster={}, histograms={})
-        answer = NodeAnswer(plan=CONFIG.nodes[0], host="h", figures=figures)
-        now = Gathered(config=CONFIG, answers=(answer,), bus=None)
+        answer = NodeResult(plan=CONFIG.nodes[0], host="h", value=figures)
+        now = Sample(config=CONFIG, results=(answer,), bus=None)
         seen, timeline = overview({}, now, 1), Timeline()
         assert seen.lines([], width=100, height=20)
         timeline.add(point_between({}, now, 1, unix_s=1))
         json.dumps([seen.to_plain(), timeline.to_plain()], allow_nan=False)
 
-        page = Page()
+        page = MetricsPage()
         add_node(page, figures, "h:7000")
         assert page.encode().isascii() or field == "role"
         assert list(text_string_to_metric_families(page.encode().decode()))

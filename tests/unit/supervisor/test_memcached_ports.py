@@ -10,7 +10,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_pl
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.plan.live_settings import changed_settings
 from pycluster.supervisor.plan.up_options import UpOptions
-from pycluster.supervisor.settings.memcached_ports import MemcachedPort, read_memcached_ports
+from pycluster.supervisor.settings.memcached_ports import MemcachedPort, parse_memcached_ports
 
 CACHE = MemcachedPort(port=11211, plain_port=11211)
 DOOR = MemcachedPort(port=11212, plain_port=6379, database=1)
@@ -18,7 +18,7 @@ DOOR = MemcachedPort(port=11212, plain_port=6379, database=1)
 
 def options(*words: str, **more: object) -> UpOptions:
     """The options of `up` with these words behind `--memcached-port`."""
-    given = read_memcached_ports(words)
+    given = parse_memcached_ports(words)
     return UpOptions(memcached_ports=given.ports, port_settings=given.settings, **more)  # type: ignore[arg-type]
 
 
@@ -28,12 +28,12 @@ def make(*words: str, **more: object) -> ClusterConfig:
 
 
 def test_a_port_has_a_cache_of_its_own_or_leads_to_a_database() -> None:
-    given = read_memcached_ports(["11211,maxmemory=1.5gb", "11212=6379/1", "11213=6379"])
+    given = parse_memcached_ports(["11211,maxmemory=1.5gb", "11212=6379/1", "11213=6379"])
     assert given.ports == (CACHE, DOOR, MemcachedPort(port=11213, plain_port=6379))
     assert given.settings == {11211: {"maxmemory": "1536mb"}}
     assert [str(each) for each in given.ports] == ["11211", "11212=6379/1", "11213=6379/0"]
-    assert read_memcached_ports([]).ports is None
-    assert read_memcached_ports(["0"]).ports == ()
+    assert parse_memcached_ports([]).ports is None
+    assert parse_memcached_ports(["0"]).ports == ()
 
 
 @pytest.mark.parametrize(
@@ -57,21 +57,21 @@ def test_a_port_has_a_cache_of_its_own_or_leads_to_a_database() -> None:
 )
 def test_what_is_no_such_port_is_refused_in_one_line(text: str, problem: str) -> None:
     with pytest.raises(InputError) as refused:
-        read_memcached_ports(text.split())
+        parse_memcached_ports(text.split())
     assert problem in str(refused.value)
     assert "\n" not in str(refused.value)
 
 
 def test_a_cache_of_memcacheds_clients_is_bounded_and_evicts_whatever_the_others_do() -> None:
     def limits(config: ClusterConfig) -> tuple[str | None, str | None]:
-        own = node_settings.settings_of(config, config.nodes[-1])
+        own = node_settings.effective_settings(config, config.nodes[-1])
         return own.get("maxmemory"), own.get("maxmemory-policy")
 
     assert limits(make("11211")) == ("64mb", "allkeys-s3fifo")
     assert limits(make("11211", settings={"maxmemory": "1gb"})) == ("64mb", "allkeys-s3fifo")
     assert limits(make("11211", settings={"maxmemory-policy": "volatile-lru"})) == ("64mb", "allkeys-s3fifo")
     protecting = make("11211", settings={"eviction-protect": "*"})
-    assert "eviction-protect" not in node_settings.settings_of(protecting, protecting.nodes[-1])
+    assert "eviction-protect" not in node_settings.effective_settings(protecting, protecting.nodes[-1])
     assert limits(make("11211", settings={"maxmemory-policy": "noeviction"})) == ("64mb", "allkeys-s3fifo")
     assert limits(make("11211,maxmemory=2gb,maxmemory-policy=allkeys-lru")) == ("2gb", "allkeys-lru")
     assert limits(make("11211,maxmemory-policy=noeviction")) == ("64mb", "noeviction")
@@ -81,9 +81,9 @@ def test_a_cache_of_memcacheds_clients_is_bounded_and_evicts_whatever_the_others
 
 def test_each_shard_gets_the_ports_that_lead_to_it() -> None:
     config = make("11211", "11212=6379/1")
-    assert (config.plain_ports, config.caches_of_memcached) == ((6379, 11211), (11211,))
+    assert (config.plain_ports, config.memcached_only_ports) == ((6379, 11211), (11211,))
     assert config.shared_ports == (6379, 11211, 11212)
-    assert [config.ports_before(port) for port in (0, 6379, 11211)] == [(), (6379, 11212), (11211,)]
+    assert [config.client_ports(port) for port in (0, 6379, 11211)] == [(), (6379, 11212), (11211,)]
     assert [config.memcached_databases(port) for port in (0, 6379, 11211)] == [{}, {11212: 1}, {11211: 0}]
     assert len(config.nodes) == 6
 
@@ -142,10 +142,10 @@ def test_one_port_closes_and_the_others_stay() -> None:
     config = make("11211,maxmemory=1gb", "11212=6379/1", "11213,maxmemory=2gb")
     closing = options("11211=0").with_ports(config)
     assert [plan.plain_port for plan in closing.nodes if plan.is_leaving] == [11211, 11211]
-    assert [each.port for each in closing.open_to_memcached] == [11212, 11213]
+    assert [each.port for each in closing.open_memcached_ports] == [11212, 11213]
     assert closing.port_settings == {11213: {"maxmemory": "2gb"}}
     closing = options("11212=0", "11214=0").with_ports(config)
-    assert [each.port for each in closing.open_to_memcached] == [11211, 11213]
+    assert [each.port for each in closing.open_memcached_ports] == [11211, 11213]
     assert closing.nodes == config.nodes
     with pytest.raises(InputError, match="6379=0: that is a plain port"):
         options("6379=0").with_ports(config)
@@ -164,7 +164,8 @@ def test_a_plain_port_closes_when_no_other_port_leads_to_its_data() -> None:
 def test_a_cache_that_cannot_be_saved_takes_writes() -> None:
     config = make("11211", settings={"save": "60 1"})
     assert [
-        node_settings.settings_of(config, plan).get("stop-writes-on-bgsave-error") for plan in config.nodes
+        node_settings.effective_settings(config, plan).get("stop-writes-on-bgsave-error")
+        for plan in config.nodes
     ] == [None] * 4 + ["no"] * 2
 
 

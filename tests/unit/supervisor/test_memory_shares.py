@@ -15,12 +15,12 @@ from pycluster.supervisor.plan import common_change
 from pycluster.supervisor.plan.live_settings import changed_settings
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.settings import memory
-from pycluster.supervisor.settings.memory import cache_bytes, read_cache, read_plain_ports, split_closed
+from pycluster.supervisor.settings.memory import cache_bytes, parse_cache, parse_plain_ports, split_closed
 
 
 def make(*, cache: str | None = None, ports: str = "", **settings: str) -> ClusterConfig:
     """A cluster of four nodes, and two behind each plain port."""
-    port_settings = read_plain_ports(ports.split())
+    port_settings = parse_plain_ports(ports.split())
     return UpOptions(
         nodes=4,
         replicas=1,
@@ -33,7 +33,7 @@ def make(*, cache: str | None = None, ports: str = "", **settings: str) -> Clust
 
 def limits(config: ClusterConfig) -> dict[int, tuple[str | None, str | None]]:
     """Limit and policy by plain port; 0: of the nodes with slots."""
-    settings = {plan.plain_port: node_settings.settings_of(config, plan) for plan in config.nodes}
+    settings = {plan.plain_port: node_settings.effective_settings(config, plan) for plan in config.nodes}
     return {port: (own.get("maxmemory"), own.get("maxmemory-policy")) for port, own in settings.items()}
 
 
@@ -99,13 +99,13 @@ def test_a_file_without_these_is_one_that_earlier_versions_read() -> None:
 def test_a_part_is_one_of_the_memory_that_there_is(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(memory, "memory_bytes", lambda _pid: 1_000)
     assert [cache_bytes(text) for text in ("60%", "12.5%", "8gb", "1.5gb")] == [600, 125, 8 << 30, 3 << 29]
-    assert [read_cache(text) for text in ("60%", "0", "0mb")] == ["60%", "0", "0"]
+    assert [parse_cache(text) for text in ("60%", "0", "0mb")] == ["60%", "0", "0"]
 
 
 @pytest.mark.parametrize("text", ["", "lots", "0%", "101%", "%", "-1gb", "8 gb", "nan%"])
 def test_what_is_no_size_of_a_cache_is_refused_with_an_example(text: str) -> None:
     with pytest.raises(InputError, match="such as 8gb or 60%"):
-        read_cache(text)
+        parse_cache(text)
 
 
 @pytest.mark.parametrize(
@@ -125,12 +125,12 @@ def test_what_is_no_size_of_a_cache_is_refused_with_an_example(text: str) -> Non
 )
 def test_wrong_settings_of_a_plain_port_are_named(text: str, problem: str) -> None:
     with pytest.raises(InputError) as refused:
-        read_plain_ports([text])
+        parse_plain_ports([text])
     assert problem in str(refused.value)
 
 
 def test_patterns_may_have_blanks_and_commas() -> None:
-    read = read_plain_ports(["6379", "6380,eviction-protect=celery* a[,]b*,maxmemory=1gb"])
+    read = parse_plain_ports(["6379", "6380,eviction-protect=celery* a[,]b*,maxmemory=1gb"])
     assert read == {6379: {}, 6380: {"eviction-protect": "celery* a[,]b*", "maxmemory": "1gb"}}
 
 
@@ -138,8 +138,8 @@ def test_repeated_patterns_add_up() -> None:
     both = {"eviction-protect": "a:* b:*"}
     assert parse_options(["--eviction-protect", "a:*", "--eviction-protect", "b:*"]) == both
     assert redis_conf.settings_of(redis_conf.parse("eviction-protect a:*\neviction-protect b:*")) == both
-    assert read_plain_ports(["6380,eviction-protect=a:*,eviction-protect=b:*"]) == {6380: both}
-    assert read_plain_ports(["6380,eviction-protect=a:*", "6380,eviction-protect=b:*"]) == {6380: both}
+    assert parse_plain_ports(["6380,eviction-protect=a:*,eviction-protect=b:*"]) == {6380: both}
+    assert parse_plain_ports(["6380,eviction-protect=a:*", "6380,eviction-protect=b:*"]) == {6380: both}
 
 
 def test_too_little_for_each_node_and_two_limits_at_once_are_refused() -> None:
@@ -156,7 +156,7 @@ def test_a_share_too_small_for_what_a_node_must_keep_is_refused(
 ) -> None:
     before, directory = make(cache="600mb", ports="6379"), ClusterDirectory(tmp_path)
     alive = {plan.node_id: SimpleNamespace(identity=SimpleNamespace(pid=0)) for plan in before.nodes}
-    monkeypatch.setattr(adoption, "living_nodes", lambda *_: alive)
+    monkeypatch.setattr(adoption, "running_nodes", lambda *_: alive)
     monkeypatch.setattr(common_change, "execute", lambda *_: [f"used_memory:{80 << 20}", ["maxmemory", "1"]])
     queue = ", ".join(plan.name for plan in before.nodes if plan.plain_port)
     for after in (before.with_cache("450mb"), before.with_plain_port(6381, [7100, 7101])):

@@ -6,12 +6,12 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
-from pycluster.supervisor.metrics.cluster_samples import instance_of
+from pycluster.supervisor.metrics.cluster_samples import instance_label
 from pycluster.supervisor.metrics.node_samples import BOUNDS_US, COMMANDS_MAX, ERRORS_MAX, add_node
-from pycluster.supervisor.metrics.page import Page, labels_of
+from pycluster.supervisor.metrics.page import MetricsPage, format_labels
 
 
-def read(page: Page) -> dict[str, list[tuple[dict[str, str], float]]]:
+def read(page: MetricsPage) -> dict[str, list[tuple[dict[str, str], float]]]:
     found: dict[str, list[tuple[dict[str, str], float]]] = {}
     for family in text_string_to_metric_families(page.encode().decode()):
         for each in family.samples:
@@ -24,23 +24,23 @@ def figures(info: dict[str, str], histograms: dict[str, Histogram] | None = None
 
 
 def test_text_in_a_label_stays_text():
-    page, odd = Page(), 'a "quoted"\nline \\n of {braces="1"} 7'
-    page.add("name", "gauge", "Something", 1, labels_of(first=odd, second="ü"))
+    page, odd = MetricsPage(), 'a "quoted"\nline \\n of {braces="1"} 7'
+    page.add("name", "gauge", "Something", 1, format_labels(first=odd, second="ü"))
     assert read(page) == {"name": [({"first": odd, "second": "ü"}, 1.0)]}
 
 
 def test_samples_of_a_metric_stand_together_and_what_is_no_number_is_left_out():
-    page = Page()
+    page = MetricsPage()
     for node in "ab":
-        page.add("one", "gauge", "One", "1.5", labels_of(node=node))
-        page.add("two", "gauge", "Two", "two", labels_of(node=node))
+        page.add("one", "gauge", "One", "1.5", format_labels(node=node))
+        page.add("two", "gauge", "Two", "two", format_labels(node=node))
     assert (
         page.encode().decode() == '# HELP one One\n# TYPE one gauge\none{node="a"} 1.5\none{node="b"} 1.5\n'
     )
 
 
 def test_a_histogram_has_all_its_buckets_at_each_look():
-    page = Page()
+    page = MetricsPage()
     stats = "calls=5,usec=300,usec_per_call=60,rejected_calls=0,failed_calls=0"
     histogram = Histogram(5, ((BOUNDS_US[1], 2), (BOUNDS_US[4], 5)))
     add_node(page, figures({"cmdstat_get": stats}, {"get": histogram}), "node")
@@ -49,7 +49,7 @@ def test_a_histogram_has_all_its_buckets_at_each_look():
 
 
 def test_percentiles_are_called_as_redis_exporter_calls_them():
-    page = Page()
+    page = MetricsPage()
     stats = "calls=5,usec=300,usec_per_call=60,rejected_calls=0,failed_calls=0"
     info = {"cmdstat_get": stats, "latency_percentiles_usec_get": "p50=1.5,p99.9=20.2"}
     add_node(page, figures(info), "node")
@@ -58,7 +58,7 @@ def test_percentiles_are_called_as_redis_exporter_calls_them():
 
 
 def test_a_node_has_a_bounded_number_of_series():
-    page = Page()
+    page = MetricsPage()
     stats = "calls={},usec=1,usec_per_call=1,rejected_calls=0,failed_calls=0"
     commands = {f"cmdstat_c{number}": stats.format(number) for number in range(1_000)}
     errors = {f"errorstat_E{number}": f"count={number}" for number in range(1_000)}
@@ -71,7 +71,7 @@ def test_a_node_has_a_bounded_number_of_series():
 
 
 def test_fields_that_cannot_be_read_cost_only_their_own_samples():
-    page = Page()
+    page = MetricsPage()
     odd = {"errorstat_a": "", "cmdstat_get": "calls=1", "db0": "avg_ttl=x", "connected_slaves": "many"}
     assert len(add_node(page, figures({**odd, "connected_clients": "3"}), "node")) == len(odd)
     found = read(page)
@@ -81,5 +81,5 @@ def test_fields_that_cannot_be_read_cost_only_their_own_samples():
 
 @pytest.mark.parametrize("wildcard", ["0.0.0.0", "::", "*", ""])
 def test_instance_label_has_the_host_name_instead_of_a_wildcard_address(wildcard):
-    assert instance_of(wildcard, 7000) == f"{socket.gethostname()}:7000"
-    assert instance_of("10.0.0.1", 7000) == "10.0.0.1:7000"
+    assert instance_label(wildcard, 7000) == f"{socket.gethostname()}:7000"
+    assert instance_label("10.0.0.1", 7000) == "10.0.0.1:7000"

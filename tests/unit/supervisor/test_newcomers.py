@@ -89,4 +89,4 @@ def test_a_grown_cluster_remembers_how_many_nodes_it_had_at_first() -> None:
     assert (config.nodes_first, grown.nodes_first, len(grown.nodes)) == (0, 4, 6)
     assert grown.without_nodes([plan.node_id for plan in grown.nodes[4:]]) == config
     marked = grown.with_nodes([attrs.evolve(grown.nodes[5], is_leaving=True)])
-    assert [plan.name for plan in marked.staying_nodes] == [plan.name for plan in grown.nodes[:5]]
+    assert [plan.name for plan in marked.active_nodes] == [plan.name for plan in grown.nodes[:5]]

@@ -2,7 +2,7 @@
 
 import attrs
 
-from pycluster.supervisor.claiming.notes import describe_overruled
+from pycluster.supervisor.claiming.notes import describe_overridden
 from pycluster.supervisor.directory.cluster_config import ClusterWideValue
 from pycluster.supervisor.plan.up_options import UpOptions
 
@@ -11,6 +11,6 @@ def test_a_user_is_said_to_stay_only_if_this_up_has_not_changed_it() -> None:
     common = {"user ada": ClusterWideValue(value="on nopass +get", version=2)}
     config = attrs.evolve(UpOptions(nodes=1, replicas=0).new_config(), common=common)
     options = UpOptions(settings={"user": "ada on nopass +get"})
-    [line] = describe_overruled(config, options, common)
+    [line] = describe_overridden(config, options, common)
     assert line.startswith("the user ada stays as all hosts have it")
-    assert describe_overruled(config, options, {"user ada": ClusterWideValue(value="off", version=1)}) == []
+    assert describe_overridden(config, options, {"user ada": ClusterWideValue(value="off", version=1)}) == []

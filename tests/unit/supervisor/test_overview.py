@@ -3,9 +3,9 @@
 import pytest
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.figures.gathering import Gathered, NodeAnswer
+from pycluster.supervisor.figures.gathering import NodeResult, Sample
 from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
-from pycluster.supervisor.figures.overview import NodeRow, Overview, overview, short, short_time
+from pycluster.supervisor.figures.overview import NodeRow, Overview, format_latency, format_number, overview
 from pycluster.supervisor.figures.rates import Rates, percentile
 
 
@@ -61,9 +61,9 @@ def test_a_screen_that_is_too_small_shows_who_is_in_trouble_or_busy():
 def test_a_node_that_refuses_writes_is_no_healthy_one():
     plan = NodePlan(node_id="a" * 40, port=7000)
     full = {"role": "master", "maxmemory": "100", "used_memory": "100", "maxmemory_policy": "noeviction"}
-    answer = NodeAnswer(plan=plan, host="::1", figures=NodeStats(info=full, cluster={}, histograms={}))
+    answer = NodeResult(plan=plan, host="::1", value=NodeStats(info=full, cluster={}, histograms={}))
     config = ClusterConfig(cluster_id="c" * 40, secret="", host="::1", port=7000, replicas=0, nodes=(plan,))
-    seen = overview({}, Gathered(config=config, answers=(answer,), bus=None), 1)
+    seen = overview({}, Sample(config=config, results=(answer,), bus=None), 1)
     assert (seen.state, seen.rows[0].state) == ("degraded", "trouble")
     assert seen.lines([], width=200, height=20)[-1].startswith("7000 refuses writes that need memory")
 
@@ -72,11 +72,11 @@ def test_a_node_that_refuses_writes_is_no_healthy_one():
     ("number", "text"), [(0, "0"), (999, "999"), (1_000, "1.0k"), (123_456, "123k"), (5 * 10**9, "5.0G")]
 )
 def test_numbers_are_short(number, text):
-    assert short(number) == text
+    assert format_number(number) == text
 
 
 @pytest.mark.parametrize(
     ("us", "text"), [(None, "-"), (0.8, "0.8us"), (85, "85us"), (1_500, "1.5ms"), (2e6, "2.0s")]
 )
 def test_times_have_a_fitting_unit(us, text):
-    assert short_time(us) == text
+    assert format_latency(us) == text

@@ -5,10 +5,10 @@ from unit.supervisor.test_table import PRIMARY, REPLICA
 
 from pycluster.files.history import FailoverRecord
 from pycluster.runtime import clock
-from pycluster.supervisor.advice import notes_on_writes
+from pycluster.supervisor.advice import ack_warnings
 from pycluster.supervisor.commands.status import status_text
-from pycluster.supervisor.look.history import with_past
-from pycluster.supervisor.look.host_notes import notes_on_settings
+from pycluster.supervisor.look.history import with_history
+from pycluster.supervisor.look.host_notes import multi_host_warnings
 from pycluster.supervisor.plan.host_options import HostOptions
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.report.report import SERVING, ClusterReport, ProcessReport, WaitReport
@@ -33,7 +33,7 @@ def _text(*passages: FailoverRecord, waits: tuple[WaitReport, ...] = ()) -> str:
         port=7000,
         supervisor_pid=1,
         bus=ProcessReport(pid=2, state=SERVING),
-        nodes=with_past([PRIMARY, REPLICA], passages),
+        nodes=with_history([PRIMARY, REPLICA], passages),
         waits=waits,
     )
     return status_text(report, up="pycluster up")
@@ -73,15 +73,15 @@ def test_who_took_over_between_hosts_is_named_as_in_the_table() -> None:
         before_at="10.0.0.2:7000",
         after_at="10.0.0.1:7000",
     )
-    (node,) = with_past([leader], [took_over])
+    (node,) = with_history([leader], [took_over])
     assert node.leads_because == "10.0.0.2:7000 not heard"
 
 
 def test_what_a_node_with_the_same_port_has_led_before_is_not_this_ones() -> None:
     leader = attrs.evolve(PRIMARY, plain_port=11211)
     old, own = (attrs.evolve(STARTED, after=leader.name, slots=f"port {port}") for port in (11212, 11211))
-    assert [node.leads_since_unix_ms for node in with_past([leader], [old])] == [None]
-    assert [node.leads_since_unix_ms for node in with_past([leader], [old, own])] == [own.unix_ms]
+    assert [node.leads_since_unix_ms for node in with_history([leader], [old])] == [None]
+    assert [node.leads_since_unix_ms for node in with_history([leader], [old, own])] == [own.unix_ms]
 
 
 def test_a_cluster_in_which_nobody_took_over_has_nothing_to_say_of_its_past() -> None:
@@ -95,31 +95,31 @@ def test_shards_without_an_owner_say_what_they_wait_for() -> None:
 
 def test_writes_that_need_every_replica_are_mentioned() -> None:
     settings = {"consistency": "acknowledged"}
-    (note,) = notes_on_writes(UpOptions(nodes=6, replicas=1, settings=settings).new_config(), 1)
+    (note,) = ack_warnings(UpOptions(nodes=6, replicas=1, settings=settings).new_config(), 1)
     assert note.startswith("each write needs its replica: writes fail with NOACK while a replica is down")
-    assert notes_on_writes(UpOptions(nodes=6, replicas=2, settings=settings).new_config(), 2) == []
-    assert notes_on_writes(UpOptions(nodes=6, replicas=1).new_config(), 1) == []
+    assert ack_warnings(UpOptions(nodes=6, replicas=2, settings=settings).new_config(), 2) == []
+    assert ack_warnings(UpOptions(nodes=6, replicas=1).new_config(), 1) == []
 
 
 def test_replicas_on_other_hosts_count_for_writes_that_need_them() -> None:
     hosts = HostOptions(bus_port=17000)
     settings = {"consistency": "acknowledged"}
     config = UpOptions(nodes=3, replicas=0, settings=settings, hosts=hosts).new_config()
-    assert "until further hosts have joined" in notes_on_writes(config, 0)[0]
-    assert "writes fail with NOACK while a replica is down" in notes_on_writes(config, 1)[0]
-    assert notes_on_writes(config, 2) == []
+    assert "until further hosts have joined" in ack_warnings(config, 0)[0]
+    assert "writes fail with NOACK while a replica is down" in ack_warnings(config, 1)[0]
+    assert ack_warnings(config, 2) == []
 
 
 def test_a_node_timeout_that_is_too_short_between_hosts_is_said_to_count_as_more() -> None:
     settings = {"cluster-node-timeout": "300"}
     alone = UpOptions(nodes=3, replicas=0, settings=settings).new_config()
-    assert notes_on_settings(alone) == []
-    (note,) = notes_on_settings(attrs.evolve(alone, bus_port=17000, announce_host="10.0.0.1"))
+    assert multi_host_warnings(alone) == []
+    (note,) = multi_host_warnings(attrs.evolve(alone, bus_port=17000, announce_host="10.0.0.1"))
     assert note.startswith("cluster-node-timeout 300 counts as 1000 here")
 
 
 def test_a_host_that_no_other_machine_reaches_is_told_so() -> None:
     alone = UpOptions(nodes=3, replicas=0).new_config()
-    assert notes_on_settings(alone) == []
-    (note,) = notes_on_settings(attrs.evolve(alone, bus_port=17000))
+    assert multi_host_warnings(alone) == []
+    (note,) = multi_host_warnings(attrs.evolve(alone, bus_port=17000))
     assert note == "hosts on other machines cannot reach 127.0.0.1: --bind names another address"

@@ -34,7 +34,7 @@ def test_in_a_container_the_system_chooses(
         link.parent.mkdir(parents=True, exist_ok=True)
         link.symlink_to(target)
     monkeypatch.setattr(placement, "PROCESSES", tmp_path)
-    assert placement.sees_others_claims() is sees
+    assert placement.core_claims_are_shared() is sees
 
 
 def test_no_two_nodes_claim_the_same_core_until_one_has_ended() -> None:

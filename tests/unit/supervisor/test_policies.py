@@ -11,12 +11,12 @@ from pycluster.cluster.votes.memory import initial_cluster_map
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import POLICY, policy_of
-from pycluster.supervisor.directory.state import planned
+from pycluster.supervisor.directory.node_settings import POLICY, eviction_policy
+from pycluster.supervisor.directory.state import to_planned_nodes
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.plan import policies
 from pycluster.supervisor.plan.common_change import check_change
-from pycluster.supervisor.plan.side_effects import keeping_jobs, keeping_jobs_of_hosts
+from pycluster.supervisor.plan.side_effects import preserve_noeviction, preserve_noeviction_on_join
 from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.transfer.backup import cluster_changes
 from pycluster.transfer.backup.kept_settings import Settings
@@ -31,13 +31,13 @@ def make(cache: str | None, settings: dict[str, str]) -> ClusterConfig:
 
 def up(folder: Path, before: ClusterConfig, options: UpOptions) -> ClusterConfig:
     directory = ClusterDirectory(folder)
-    options, _kept = keeping_jobs(directory, before, options.applied_to(directory, before), options)
+    options, _kept = preserve_noeviction(directory, before, options.applied_to(directory, before), options)
     return options.applied_to(directory, before)
 
 
 def cluster_map_of(config: ClusterConfig) -> ClusterMap:
     return initial_cluster_map(
-        config.cluster_id, planned(config, config.nodes), "0" * 40, new_id=clock.new_node_id
+        config.cluster_id, to_planned_nodes(config, config.nodes), "0" * 40, new_id=clock.new_node_id
     )
 
 
@@ -51,15 +51,15 @@ def cluster_map_of(config: ClusterConfig) -> ClusterMap:
 )
 def test_a_port_keeps_its_jobs_when_the_cache_ends(options: UpOptions, tmp_path: Path) -> None:
     after = up(tmp_path, make("120mb", LRU), options)
-    assert (policy_of(after, 0), policy_of(after, JOBS)) == ("allkeys-lru", "noeviction")
+    assert (eviction_policy(after, 0), eviction_policy(after, JOBS)) == ("allkeys-lru", "noeviction")
     assert up(tmp_path, after, options) == after
 
 
 def test_a_policy_that_is_named_for_a_port_applies(tmp_path: Path) -> None:
-    assert policy_of(up(tmp_path, make(None, {}), UpOptions(settings=LRU)), JOBS) == "allkeys-lru"
+    assert eviction_policy(up(tmp_path, make(None, {}), UpOptions(settings=LRU)), JOBS) == "allkeys-lru"
     for own, policy in (("allkeys-lfu", "allkeys-lfu"), ("", "allkeys-lru")):
         options = UpOptions(cache="0", port_settings={JOBS: {POLICY: own}})
-        assert policy_of(up(tmp_path, make("120mb", LRU), options), JOBS) == policy
+        assert eviction_policy(up(tmp_path, make("120mb", LRU), options), JOBS) == policy
 
 
 def test_a_policy_that_changes_as_a_consequence_is_named(tmp_path: Path) -> None:
@@ -86,10 +86,10 @@ def test_a_host_that_joins_without_the_cache_evicts_no_jobs(settings: dict[str, 
         secret="",
         cache="120mb",
     )
-    here, lines = keeping_jobs_of_hosts(attrs.evolve(there, cache="", bus_port=17000), answer)
+    here, lines = preserve_noeviction_on_join(attrs.evolve(there, cache="", bus_port=17000), answer)
     assert here.port_settings == {JOBS: {POLICY: "noeviction"}}
     assert lines[0].startswith("port 6379 keeps noeviction")
-    assert keeping_jobs_of_hosts(there, answer) == (there, [])
+    assert preserve_noeviction_on_join(there, answer) == (there, [])
 
 
 @pytest.mark.parametrize(("policy", "kept"), [("noeviction", [JOBS]), ("allkeys-lru", [])])

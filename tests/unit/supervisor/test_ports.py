@@ -5,14 +5,14 @@ import socket
 
 import pytest
 
-from pycluster.supervisor.directory.port_user import used_by
+from pycluster.supervisor.directory.port_user import port_owner_suffix
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.plan import ports
 
 
 def test_no_port_is_given_twice_before_all_others_were(monkeypatch):
     monkeypatch.setattr(ports, "FREE_PORTS", ports.FREE_PORTS[:300])
-    monkeypatch.setattr(ports, "_turn", ports._Turn())
+    monkeypatch.setattr(ports, "_port_cursor", ports._PortCursor())
     given = [port for count in [1, 4, 1, 8] * 10 for port in _row(count)]
     assert len(given) == len(set(given)) == 140
     assert set(given) <= set(ports.FREE_PORTS)
@@ -26,13 +26,13 @@ def test_a_row_that_is_longer_than_the_range_is_refused():
 def test_whoever_has_a_port_is_named_and_a_cluster_by_its_folder(tmp_path, monkeypatch):
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
-        assert used_by(port).endswith(f", pid {os.getpid()}")
+        assert port_owner_suffix(port).endswith(f", pid {os.getpid()}")
         node_folder = tmp_path / "nodes" / str(port)
         node_folder.mkdir(parents=True)
         (tmp_path / "cluster.json").touch()
         monkeypatch.chdir(node_folder)
-        assert used_by(port) == f" by the cluster in {tmp_path}"
-    assert used_by(port) == ""
+        assert port_owner_suffix(port) == f" by the cluster in {tmp_path}"
+    assert port_owner_suffix(port) == ""
 
 
 def _row(count):

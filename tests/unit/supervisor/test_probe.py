@@ -4,10 +4,10 @@ import pytest
 
 from pycluster.supervisor.report.node_problems import memory_advice
 from pycluster.supervisor.report.node_replies import (
-    Conversation,
     NodeReply,
     ProbeError,
     ReplicationState,
+    StatusProbe,
     parse_plain,
     parse_reply,
 )
@@ -28,7 +28,7 @@ def _bulk(text: str) -> bytes:
 ANSWER = _bulk(INFO) + _bulk(NODES) + _bulk(REPLICATION)
 
 
-def _fed(conversation: Conversation, data: bytes, piece: int) -> NodeReply | None:
+def _fed(conversation: StatusProbe, data: bytes, piece: int) -> NodeReply | None:
     node_replies = [conversation.feed(data[at : at + piece]) for at in range(0, len(data), piece)]
     assert not any(node_replies[:-1])
     return node_replies[-1]
@@ -36,7 +36,7 @@ def _fed(conversation: Conversation, data: bytes, piece: int) -> NodeReply | Non
 
 @pytest.mark.parametrize("piece", [1, 7, 1_000])
 def test_replies_mean_the_same_however_they_are_cut(piece: int) -> None:
-    node_reply = _fed(Conversation(), ANSWER, piece)
+    node_reply = _fed(StatusProbe(), ANSWER, piece)
     assert node_reply is not None
     assert node_reply.state_ok
     assert node_reply.myself == A
@@ -112,8 +112,8 @@ def test_a_link_that_does_not_get_on_is_reported_after_some_seconds() -> None:
 
 
 def test_commands_that_a_replica_could_not_run_are_reported() -> None:
-    assert parse_reply(INFO, NODES, REPLICATION).not_run == 0
-    assert parse_reply(INFO, NODES, REPLICATION + "master_commands_not_run:2\r\n").not_run == 2
+    assert parse_reply(INFO, NODES, REPLICATION).failed_commands == 0
+    assert parse_reply(INFO, NODES, REPLICATION + "master_commands_not_run:2\r\n").failed_commands == 2
 
 
 def test_a_replica_that_gets_all_data_is_in_sync_and_a_primary_has_no_link() -> None:
@@ -144,14 +144,14 @@ def test_a_cluster_that_is_down_is_not_ok() -> None:
 )
 def test_what_is_no_answer_raises_probe_error(data: bytes) -> None:
     with pytest.raises(ProbeError):
-        Conversation().feed(data)
+        StatusProbe().feed(data)
 
 
 def test_a_node_behind_a_plain_port_is_known_by_info_alone() -> None:
     replica = (
         f"node_id:{A}\r\nrole:slave\r\nmaster_port:7006\r\nmaster_link_status:up\r\nmaster_repl_offset:4\r\n"
     )
-    node_reply = Conversation(is_plain=True).feed(_bulk(replica))
+    node_reply = StatusProbe(is_plain=True).feed(_bulk(replica))
     assert node_reply is not None
     role = node_reply.roles[node_reply.myself]
     assert (node_reply.state_ok, node_reply.myself, role.role, role.primary_port) == (

@@ -9,7 +9,12 @@ from collections.abc import Iterator, Sequence
 import pytest
 
 from pycluster.runtime.processes import ProcessIdentity
-from pycluster.supervisor.processes.process import LOOK_INTERVAL_MS, describe_status, stop_all, wait_ended
+from pycluster.supervisor.processes.process import (
+    PROGRESS_INTERVAL_MS,
+    describe_status,
+    stop_all,
+    wait_for_exit,
+)
 
 # What a process may take that ends at once, on a machine that is busy with other things.
 WAIT_TIMEOUT_MS = 30_000
@@ -64,7 +69,7 @@ def test_a_record_without_a_process_names_nobody(record: dict[str, object]) -> N
 def test_a_zombie_does_not_live(processes: list[subprocess.Popen[bytes]]) -> None:
     identity = _start(processes, SLEEPER)
     processes[0].kill()
-    assert wait_ended([identity], timeout_ms=WAIT_TIMEOUT_MS) == []
+    assert wait_for_exit([identity], timeout_ms=WAIT_TIMEOUT_MS) == []
     assert not identity.is_alive()
     assert ProcessIdentity.of(identity.pid) is None
 
@@ -93,7 +98,9 @@ def test_a_suspended_process_is_woken_to_end(processes: list[subprocess.Popen[by
 def test_whoever_watches_is_told_who_is_left(processes: list[subprocess.Popen[bytes]]) -> None:
     identity = _start(processes, STUBBORN)
     left: list[Sequence[ProcessIdentity]] = []
-    assert wait_ended([identity], timeout_ms=LOOK_INTERVAL_MS + 500, watcher=left.append) == [identity]
+    assert wait_for_exit([identity], timeout_ms=PROGRESS_INTERVAL_MS + 500, on_progress=left.append) == [
+        identity
+    ]
     assert left[0] == [identity]
 
 

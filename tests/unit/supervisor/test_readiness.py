@@ -4,7 +4,7 @@ import attrs
 from unit.cluster.plans import node_id, planned_view, run_id
 
 from pycluster.cluster.view import Health, NodeRecord
-from pycluster.supervisor.metrics.readiness import lacks
+from pycluster.supervisor.metrics.readiness import readiness_problems
 
 PRIMARY, REPLICA = planned_view(2, 1).nodes
 OWNER = attrs.evolve(PRIMARY, health=Health.ONLINE, run_id=run_id(0))
@@ -13,7 +13,7 @@ LACKING = "7001 lacks data, or does not serve yet"
 
 
 def problems(*nodes: NodeRecord, here: int = 1) -> list[str]:
-    return list(lacks({node.node_id: node for node in nodes}, [node_id(here)]))
+    return list(readiness_problems({node.node_id: node for node in nodes}, [node_id(here)]))
 
 
 def test_a_host_is_ready_with_an_owner_or_a_copy_that_counts():
@@ -32,7 +32,7 @@ def test_it_is_not_while_a_primary_may_not_lead_yet():
 
 def test_a_copy_beside_its_owner_is_not_waited_for():
     nodes = {node.node_id: node for node in (OWNER, attrs.evolve(COPY, is_in_sync=False))}
-    assert list(lacks(nodes, nodes)) == []
+    assert list(readiness_problems(nodes, nodes)) == []
 
 
 def test_a_node_that_has_yet_to_join_is_named():
@@ -44,4 +44,4 @@ def test_several_nodes_of_a_shard_are_named_together() -> None:
         node.node_id: node
         for node in (attrs.evolve(OWNER, run_id=None), attrs.evolve(COPY, is_in_sync=False))
     }
-    assert list(lacks(nodes, nodes)) == ["7000 and 7001 lack data, or do not serve yet"]
+    assert list(readiness_problems(nodes, nodes)) == ["7000 and 7001 lack data, or do not serve yet"]

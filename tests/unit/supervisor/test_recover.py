@@ -33,7 +33,7 @@ def test_a_lease_counts_when_it_is_renewed_or_nobody_asks_for_that(
     monkeypatch.setattr(recover, "time", time)
     monkeypatch.setattr(clock, "boottime_ms", lambda: time.now_ms)
     assert recover.has_lease(tmp_path, renewed=renewed) is expected
-    assert time.now_ms == pytest.approx(waited_ms, abs=recover.LOOK_S * 1_000)
+    assert time.now_ms == pytest.approx(waited_ms, abs=recover.LEASE_POLL_INTERVAL_S * 1_000)
     page.close()
 
 

@@ -31,6 +31,6 @@ def test_commands_wait_while_the_supervisor_is_replaced(tmp_path: Path) -> None:
     with renewal_turn.rolling_restart_lock(directory) as turn:
         with turn.replacing_supervisor():
             waiting.start()
-            waiting.join(3 * renewal_turn.LOOK_S)
+            waiting.join(3 * renewal_turn.POLL_INTERVAL_S)
             assert waiting.is_alive()
         waiting.join()

@@ -8,7 +8,11 @@ from typing import Any
 import attrs
 import pytest
 
-from pycluster.supervisor.commands.status import missing_replica_warnings, notes_on_slots, status_text
+from pycluster.supervisor.commands.status import (
+    missing_replica_warnings,
+    status_text,
+    unassigned_slot_warnings,
+)
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.report.databases import LoadMeter
 from pycluster.supervisor.report.node_replies import NodeReply, NodeRole, ReplicationState
@@ -21,7 +25,7 @@ from pycluster.supervisor.report.report import (
     ProcessReport,
     UsageMeter,
     node_reports,
-    reports_elsewhere,
+    remote_node_reports,
 )
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
@@ -84,7 +88,7 @@ def test_a_cluster_with_a_slot_of_nobody_is_degraded() -> None:
     roles = {**ROLES, PRIMARY: attrs.evolve(ROLES[PRIMARY], slots=((0, 16382),))}
     report = _report({PRIMARY: SERVING, REPLICA: SERVING}, {PRIMARY: _node_reply(PRIMARY, roles)})
     assert report.state == "degraded"
-    assert notes_on_slots(report, Path("data")) == [
+    assert unassigned_slot_warnings(report, Path("data")) == [
         "slot 16383: without an owner; `pycluster doctor --dir data` says what helps"
     ]
 
@@ -103,10 +107,10 @@ def test_a_host_without_nodes_is_as_well_as_its_bus(state: str) -> None:
 )
 def test_a_node_on_another_host_is_as_the_nodes_here_have_it(flags: str, is_heard: bool, state: str) -> None:
     there = attrs.evolve(
-        ROLES[REPLICA], flags=frozenset(flags.split(",")), is_heard=is_heard, address="10.0.0.2:7001"
+        ROLES[REPLICA], flags=frozenset(flags.split(",")), is_connected=is_heard, address="10.0.0.2:7001"
     )
     here = CONFIG.without_nodes([REPLICA])
-    (node,) = reports_elsewhere(here, {PRIMARY: _node_reply(PRIMARY, {**ROLES, REPLICA: there})})
+    (node,) = remote_node_reports(here, {PRIMARY: _node_reply(PRIMARY, {**ROLES, REPLICA: there})})
     assert (node.name, node.primary, node.state) == ("10.0.0.2:7001", "7000", state)
 
 
@@ -178,7 +182,7 @@ def test_a_replica_that_does_not_get_on_is_named_and_the_cluster_is_not_ok() -> 
 
 def test_what_a_replica_could_not_run_stands_below_the_nodes() -> None:
     node_replies = {node_id: _node_reply(node_id, ROLES) for node_id in (PRIMARY, REPLICA)}
-    node_replies[REPLICA] = attrs.evolve(node_replies[REPLICA], not_run=2)
+    node_replies[REPLICA] = attrs.evolve(node_replies[REPLICA], failed_commands=2)
     text = status_text(_report({PRIMARY: SERVING, REPLICA: SERVING}, node_replies), up="pycluster up")
     assert text.endswith("\n\n7001: could not run 2 commands of its primary; its log names them")
 

@@ -12,10 +12,10 @@ from unit.supervisor.test_wholeness import CLUSTER_MAP, LOOK, node
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
 from pycluster.supervisor.plan.up_options import UpOptions
-from pycluster.supervisor.report.wholeness import Look
+from pycluster.supervisor.report.wholeness import ClusterState
 from pycluster.supervisor.tree import restarts
 from pycluster.supervisor.tree.children import Child
-from pycluster.supervisor.tree.restarts import Restarts
+from pycluster.supervisor.tree.restarts import NodeRestarter
 from pycluster.supervisor.tree.tree import ProcessTree
 
 PLANS = [
@@ -42,29 +42,29 @@ class Tree:
 
 
 @pytest.fixture
-def looks(monkeypatch: pytest.MonkeyPatch) -> list[Look]:
+def looks(monkeypatch: pytest.MonkeyPatch) -> list[ClusterState]:
     """How the cluster is when it is looked at; the last one stays."""
-    found: list[Look] = []
+    found: list[ClusterState] = []
 
-    def look_around(*_where: object) -> Look:
+    def look_around(*_where: object) -> ClusterState:
         if not found:
             raise SupervisorError("nobody answers")
         return found.pop(0) if len(found) > 1 else found[0]
 
-    monkeypatch.setattr(restarts, "look_around", look_around)
+    monkeypatch.setattr(restarts, "collect_cluster_state", look_around)
     return found
 
 
-def _look(**changes: Any) -> Look:
+def _look(**changes: Any) -> ClusterState:
     nodes = (node(0, "primary"), attrs.evolve(node(1, "replica", "up"), **changes))
     return attrs.evolve(LOOK, report=attrs.evolve(LOOK.report, nodes=nodes))
 
 
-def _restarts(tree: Tree) -> Restarts:
-    return Restarts(ClusterDirectory(Path("/nowhere")), cast(ProcessTree, tree))
+def _restarts(tree: Tree) -> NodeRestarter:
+    return NodeRestarter(ClusterDirectory(Path("/nowhere")), cast(ProcessTree, tree))
 
 
-async def test_replicas_go_first_and_a_refusal_leaves_the_others(looks: list[Look]) -> None:
+async def test_replicas_go_first_and_a_refusal_leaves_the_others(looks: list[ClusterState]) -> None:
     looks.append(_look())
     tree = Tree()
     assert await _restarts(tree).restart_each(PLANS) == []
@@ -74,10 +74,10 @@ async def test_replicas_go_first_and_a_refusal_leaves_the_others(looks: list[Loo
 
 
 async def test_a_copy_that_gets_data_is_waited_for_and_another_not_for_long(
-    looks: list[Look], monkeypatch: pytest.MonkeyPatch
+    looks: list[ClusterState], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(restarts, "LOOK_S", 0)
-    monkeypatch.setattr(restarts, "PATIENCE_MS", 1)
+    monkeypatch.setattr(restarts, "POLL_INTERVAL_S", 0)
+    monkeypatch.setattr(restarts, "STALL_TIMEOUT_MS", 1)
     syncs = attrs.evolve(_look(link="sync"), cluster_map=LONE)
     looks += [syncs, syncs, _look()]
     tree = Tree()
@@ -91,9 +91,9 @@ async def test_a_copy_that_gets_data_is_waited_for_and_another_not_for_long(
 
 
 async def test_force_does_without_the_file_and_not_without_a_copy_that_gets_data(
-    looks: list[Look], monkeypatch: pytest.MonkeyPatch
+    looks: list[ClusterState], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(restarts, "LOOK_S", 0)
+    monkeypatch.setattr(restarts, "POLL_INTERVAL_S", 0)
     syncs = attrs.evolve(_look(link="sync"), cluster_map=LONE)
     looks += [syncs, syncs, _look()]
     tree = Tree()
@@ -106,10 +106,10 @@ async def test_force_does_without_the_file_and_not_without_a_copy_that_gets_data
 
 
 async def test_a_replica_has_restarted_when_its_copy_is_whole_again(
-    looks: list[Look], monkeypatch: pytest.MonkeyPatch
+    looks: list[ClusterState], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(restarts, "LOOK_S", 0)
-    monkeypatch.setattr(restarts, "PATIENCE_MS", 1)
+    monkeypatch.setattr(restarts, "POLL_INTERVAL_S", 0)
+    monkeypatch.setattr(restarts, "STALL_TIMEOUT_MS", 1)
     looks += [_look(), _look(link="sync"), _look(link="sync"), _look()]
     assert await _restarts(Tree()).restart("7001") == ""
     assert len(looks) == 1

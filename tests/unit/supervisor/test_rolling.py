@@ -7,12 +7,12 @@ from unit.supervisor.test_wholeness import LOOK, node
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.renewal import rolling
 from pycluster.supervisor.report.report import NodeReport
-from pycluster.supervisor.report.wholeness import Look
+from pycluster.supervisor.report.wholeness import ClusterState
 
 
-def look(*nodes: NodeReport) -> Look:
+def look(*nodes: NodeReport) -> ClusterState:
     """A cluster of these."""
-    return Look(report=attrs.evolve(LOOK.report, nodes=nodes))
+    return ClusterState(report=attrs.evolve(LOOK.report, nodes=nodes))
 
 
 def test_replicas_go_first_and_roles_are_looked_at_again() -> None:
@@ -27,8 +27,8 @@ def test_replicas_go_first_and_roles_are_looked_at_again() -> None:
 
 
 def test_the_next_waits_until_all_copies_are_whole(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rolling, "LOOK_S", 0)
-    monkeypatch.setattr(rolling, "PATIENCE_S", 0)
+    monkeypatch.setattr(rolling, "POLL_INTERVAL_S", 0)
+    monkeypatch.setattr(rolling, "NOTIFY_AFTER_S", 0)
     whole = node(1, "replica", "up")
     syncs, starts = attrs.evolve(whole, link="sync"), attrs.evolve(whole, state="starting")
     looks = [whole, syncs, starts, whole, whole, whole]
@@ -45,6 +45,6 @@ def test_the_next_waits_until_all_copies_are_whole(monkeypatch: pytest.MonkeyPat
 
 
 def test_copies_that_never_become_whole_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rolling, "WHOLE_TIMEOUT_S", 0)
+    monkeypatch.setattr(rolling, "HEALTHY_TIMEOUT_S", 0)
     with pytest.raises(SupervisorError, match="still missing after 0 s: 7001"):
-        rolling.wait_until_whole(lambda: look(node(1, "replica", "down")), print)
+        rolling.wait_until_healthy(lambda: look(node(1, "replica", "down")), print)

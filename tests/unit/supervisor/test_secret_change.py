@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pycluster.supervisor.plan.secrets import Secrets, agree
+from pycluster.supervisor.plan.secrets import Secrets, choose_secrets
 
 BEFORE = Secrets("before", "before")
 
@@ -36,7 +36,7 @@ def test_hosts_agree_on_new_secrets_in_whatever_order_they_look(count: int, data
         if len(seen[at]) < len(others):
             seen[at].append(others[len(seen[at])].own)
         else:
-            host.own, host.is_over = agree(host.own, BEFORE, seen[at], host.new)
+            host.own, host.is_over = choose_secrets(host.own, BEFORE, seen[at], host.new)
             seen[at] = []
         assert all(each.lets_in(other) for each in hosts for other in hosts)
     assert all(host.is_over for host in hosts)

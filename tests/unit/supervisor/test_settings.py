@@ -4,7 +4,7 @@ import pytest
 
 from pycluster.supervisor.commands.option_words import parse_options
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.settings import describe_changes, with_other_parts, with_whole_sizes
+from pycluster.supervisor.settings.settings import describe_changes, merge_partial_settings, normalize_units
 
 
 @pytest.mark.parametrize(
@@ -45,7 +45,7 @@ def test_options_are_read_as_redis_server_reads_them(words: list[str], options: 
     ],
 )
 def test_sizes_may_have_fractions(name: str, typed: str, meant: str) -> None:
-    assert with_whole_sizes({name: typed}) == {name: meant}
+    assert normalize_units({name: typed}) == {name: meant}
 
 
 @pytest.mark.parametrize("words", [["stray"], ["--maxmemory"], ["-x", "1"], ["--requirepass 'a"]])
@@ -67,8 +67,8 @@ def test_what_changed_is_reported_without_secrets() -> None:
 def test_of_a_setting_in_parts_the_others_stay() -> None:
     name = "client-output-buffer-limit"
     first, second = {name: "normal 100mb 50mb 60"}, {name: "pubsub 64mb 16mb 60"}
-    both = with_other_parts(first, second)[name]
+    both = merge_partial_settings(first, second)[name]
     assert both == "normal 104857600 52428800 60 slave 268435456 67108864 60 pubsub 67108864 16777216 60"
-    assert with_other_parts({name: both}, first) == {name: both}
-    assert with_other_parts(first, {name: "nonsense", "hz": "20"}) == {name: "nonsense", "hz": "20"}
-    assert with_other_parts({"save": "900 1"}, {"save": "60 1"}) == {"save": "60 1"}
+    assert merge_partial_settings({name: both}, first) == {name: both}
+    assert merge_partial_settings(first, {name: "nonsense", "hz": "20"}) == {name: "nonsense", "hz": "20"}
+    assert merge_partial_settings({"save": "900 1"}, {"save": "60 1"}) == {"save": "60 1"}

@@ -4,14 +4,14 @@ import itertools
 import subprocess
 import sys
 
-from pycluster.supervisor.processes.shared_pages import OPEN_ROOM_BYTES, PLUGS_MAX, plug_holes
+from pycluster.supervisor.processes.shared_pages import CONTIGUOUS_BYTES_MIN, PLUGS_MAX, plug_holes
 
 
 def test_plugs_end_a_page_into_open_room() -> None:
     holes, room = range(10_000, 5_000_000, 10_000), 9_000_000
     addresses = itertools.chain(holes, itertools.count(room, 64))
     plug_holes(lambda _size: next(addresses), 64)
-    assert room + OPEN_ROOM_BYTES <= next(addresses) < room + 2 * OPEN_ROOM_BYTES
+    assert room + CONTIGUOUS_BYTES_MIN <= next(addresses) < room + 2 * CONTIGUOUS_BYTES_MIN
 
 
 def test_plugs_end_with_an_allocator_that_hands_out_no_neighbours() -> None:

@@ -23,11 +23,11 @@ from pycluster.runtime.frames import FrameDecoder, encode_frame
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.progress import Progress
 from pycluster.supervisor.slots import slot_moves
-from pycluster.supervisor.slots.slot_moves import PORTION_SLOTS, Outcome, move, portions
+from pycluster.supervisor.slots.slot_moves import BATCH_SLOTS, MigrationResult, migrate, split_into_batches
 
 A, B, C = (letter * 40 for letter in "abc")
 NAMES = {A: "7000", B: "7001", C: "7002"}
-TWO_PORTIONS = (Transfer(source=A, target=C, slots=(SlotRange(0, 2 * PORTION_SLOTS - 1),)),)
+TWO_PORTIONS = (Transfer(source=A, target=C, slots=(SlotRange(0, 2 * BATCH_SLOTS - 1),)),)
 
 
 class Shown(Progress):
@@ -84,11 +84,11 @@ def progress(*states: TransferState) -> TransferProgress:
 
 def test_slots_move_in_portions_that_take_turns() -> None:
     more = Transfer(source=B, target=C, slots=(SlotRange(5_000, 5_001), SlotRange(6_000, 6_000)))
-    pieces = portions((*TWO_PORTIONS, more))
+    pieces = split_into_batches((*TWO_PORTIONS, more))
     assert [(each.source, each.slot_count) for each in pieces] == [
-        (A, PORTION_SLOTS),
+        (A, BATCH_SLOTS),
         (B, 3),
-        (A, PORTION_SLOTS),
+        (A, BATCH_SLOTS),
     ]
 
 
@@ -96,15 +96,15 @@ def test_it_shows_how_far_the_slots_are(bus: Talk) -> None:
     def talk(peer: Peer) -> None:
         request = peer.hear()
         assert isinstance(request, TransferSlots)
-        assert request.transfers == portions(TWO_PORTIONS)
+        assert request.transfers == split_into_batches(TWO_PORTIONS)
         moved, on_its_way = TransferState(has_moved=True), TransferState(keys_total=10, keys_sent=5)
         peer.say(progress(moved, on_its_way), progress(moved, moved), RequestDone(request_id=1))
 
     shown = Shown()
-    assert move(bus(talk), TWO_PORTIONS, shown, NAMES) == Outcome(2 * PORTION_SLOTS, 2 * PORTION_SLOTS)
+    assert migrate(bus(talk), TWO_PORTIONS, shown, NAMES) == MigrationResult(2 * BATCH_SLOTS, 2 * BATCH_SLOTS)
     assert shown.lines == [
-        f"{PORTION_SLOTS * 3 // 2} of {2 * PORTION_SLOTS} slots, 7000 to 7002",
-        f"{2 * PORTION_SLOTS} of {2 * PORTION_SLOTS} slots",
+        f"{BATCH_SLOTS * 3 // 2} of {2 * BATCH_SLOTS} slots, 7000 to 7002",
+        f"{2 * BATCH_SLOTS} of {2 * BATCH_SLOTS} slots",
     ]
 
 
@@ -117,12 +117,12 @@ def test_ctrl_c_cancels_the_rest_and_waits_for_what_has_become_of_it(bus: Talk) 
         peer.say(progress(TransferState(has_moved=True), cancelled))
         peer.say(RequestDone(request_id=1, problem="it was cancelled"))
 
-    outcome = move(bus(talk), TWO_PORTIONS, Shown(), NAMES)
-    assert outcome == Outcome(PORTION_SLOTS, 2 * PORTION_SLOTS, is_stopped=True)
+    outcome = migrate(bus(talk), TWO_PORTIONS, Shown(), NAMES)
+    assert outcome == MigrationResult(BATCH_SLOTS, 2 * BATCH_SLOTS, is_cancelled=True)
 
 
 def test_ctrl_c_is_heeded_while_there_is_no_bus(bus: Talk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(slot_moves, "RETRY_S", 600)
+    monkeypatch.setattr(slot_moves, "RETRY_DELAY_S", 600)
 
     def end(peer: Peer) -> None:
         peer.hear()
@@ -130,7 +130,7 @@ def test_ctrl_c_is_heeded_while_there_is_no_bus(bus: Talk, monkeypatch: pytest.M
         os.kill(os.getpid(), signal.SIGINT)
 
     with pytest.raises(SupervisorError, match="leaves the rest where it is"):
-        move(bus(end), TWO_PORTIONS, Shown(), NAMES)
+        migrate(bus(end), TWO_PORTIONS, Shown(), NAMES)
 
 
 def test_a_problem_of_the_cluster_is_told(bus: Talk) -> None:
@@ -138,11 +138,11 @@ def test_a_problem_of_the_cluster_is_told(bus: Talk) -> None:
         peer.hear()
         peer.say(RequestDone(request_id=1, problem="the primary of the target is down"))
 
-    assert move(bus(talk), TWO_PORTIONS, Shown(), NAMES).problem == "the primary of the target is down"
+    assert migrate(bus(talk), TWO_PORTIONS, Shown(), NAMES).problem == "the primary of the target is down"
 
 
 def test_the_next_bus_is_asked_for_the_same(bus: Talk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(slot_moves, "RETRY_S", 0)
+    monkeypatch.setattr(slot_moves, "RETRY_DELAY_S", 0)
 
     def end(peer: Peer) -> None:
         peer.hear()
@@ -154,10 +154,12 @@ def test_the_next_bus_is_asked_for_the_same(bus: Talk, monkeypatch: pytest.Monke
         peer.say(progress(*[TransferState(has_moved=True)] * 2), RequestDone(request_id=1))
 
     bus(end)
-    assert move(bus(answer), TWO_PORTIONS, Shown(), NAMES) == Outcome(2 * PORTION_SLOTS, 2 * PORTION_SLOTS)
+    assert migrate(bus(answer), TWO_PORTIONS, Shown(), NAMES) == MigrationResult(
+        2 * BATCH_SLOTS, 2 * BATCH_SLOTS
+    )
 
 
 def test_without_a_bus_the_rest_stays_where_it_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(slot_moves, "RETRY_S", 0)
+    monkeypatch.setattr(slot_moves, "RETRY_DELAY_S", 0)
     with pytest.raises(SupervisorError, match="leaves the rest where it is"):
-        move(tmp_path / "nobody.sock", TWO_PORTIONS, Shown(), NAMES)
+        migrate(tmp_path / "nobody.sock", TWO_PORTIONS, Shown(), NAMES)

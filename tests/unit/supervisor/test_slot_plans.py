@@ -6,12 +6,12 @@ import pytest
 from pycluster.cluster.charter.rebalancing import Transfer
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress
 from pycluster.supervisor.commands.move_slots import plan_transfers
-from pycluster.supervisor.commands.rebalance import plan_takeovers
+from pycluster.supervisor.commands.rebalance import plan_switchovers
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.links.probe import Target
 from pycluster.supervisor.look.shards import Shard, ShardNode, shard_of
-from pycluster.supervisor.slots.slot_costs import Memory, costs_of_keys, shortages
+from pycluster.supervisor.slots.slot_costs import MemoryUsage, costs_of_keys, memory_excess
 
 A, B, C = (letter * 40 for letter in "abc")
 
@@ -65,27 +65,27 @@ def test_a_reply_of_a_node_becomes_a_shard() -> None:
         ["id", plan.node_id, "port", plan.port, "endpoint", "127.0.0.1", "role", role, "health", "online"]
         for plan, role in zip(config.nodes, ("replica", "master"), strict=True)
     ]
-    found = Shard.of({"slots": [0, 5, 7, 7], "nodes": nodes, "id": A}, config)
+    found = Shard.from_reply({"slots": [0, 5, 7, 7], "nodes": nodes, "id": A}, config)
     assert (found.primary, found.slots) == ("7001", compress([*range(6), 7]))
     assert [(node.name, node.target.port) for node in found.nodes] == [("7001", 7001), ("7000", 7000)]
 
 
 def test_what_moves_has_to_fit_below_maxmemory() -> None:
     keys = [1] * SLOT_COUNT
-    room = Memory(used=1_000, data=0, limit=10_000, evicts=False)
-    memory = {A: Memory(used=9_000, data=100 * 100, limit=0, evicts=False), B: room, C: room}
+    room = MemoryUsage(used=1_000, data=0, limit=10_000, evicts=False)
+    memory = {A: MemoryUsage(used=9_000, data=100 * 100, limit=0, evicts=False), B: room, C: room}
     half = Transfer(source=A, target=C, slots=(SlotRange(0, 49),))
-    assert shortages([half], SHARDS, memory, keys) == {}
+    assert memory_excess([half], SHARDS, memory, keys) == {}
     whole = attrs.evolve(half, slots=(SlotRange(0, 99),))
-    assert shortages([whole], SHARDS, memory, keys) == {C: 1_000}
-    assert shortages([whole], SHARDS, {**memory, C: attrs.evolve(room, limit=0)}, keys) == {}
+    assert memory_excess([whole], SHARDS, memory, keys) == {C: 1_000}
+    assert memory_excess([whole], SHARDS, {**memory, C: attrs.evolve(room, limit=0)}, keys) == {}
 
 
 def test_what_moves_fills_the_backlog_too() -> None:
-    room = Memory(used=1_000, data=0, limit=8_000, evicts=False, backlog=500, backlog_max=3_500)
-    memory = {A: Memory(used=9_000, data=100 * 100, limit=0, evicts=False), B: room, C: room}
+    room = MemoryUsage(used=1_000, data=0, limit=8_000, evicts=False, backlog=500, backlog_max=3_500)
+    memory = {A: MemoryUsage(used=9_000, data=100 * 100, limit=0, evicts=False), B: room, C: room}
     half = Transfer(source=A, target=C, slots=(SlotRange(0, 49),))
-    assert shortages([half], SHARDS, memory, [1] * SLOT_COUNT) == {C: 1_000}
+    assert memory_excess([half], SHARDS, memory, [1] * SLOT_COUNT) == {C: 1_000}
 
 
 def test_an_empty_slot_counts_for_something() -> None:
@@ -94,9 +94,9 @@ def test_an_empty_slot_counts_for_something() -> None:
 
 def test_replicas_take_over_where_a_host_has_too_many_primaries() -> None:
     shards = [shard(A, 7000, hosts="xy"), shard(B, 7002, hosts="xy"), shard(C, 7004, hosts="yx")]
-    assert plan_takeovers(shards) == []
-    ((node, before),) = plan_takeovers([*shards[:2], shard(C, 7004, hosts="xy")])
+    assert plan_switchovers(shards) == []
+    ((node, before),) = plan_switchovers([*shards[:2], shard(C, 7004, hosts="xy")])
     assert (before.host, node.host) == ("x", "y")
-    assert plan_takeovers([shard(A, 7000), shard(B, 7002)]) == []
-    ((other, _before),) = plan_takeovers([*shards[:2], shard(C, 7004, hosts="xy")], {node.node_id})
+    assert plan_switchovers([shard(A, 7000), shard(B, 7002)]) == []
+    ((other, _before),) = plan_switchovers([*shards[:2], shard(C, 7004, hosts="xy")], {node.node_id})
     assert (other.host, other.node_id == node.node_id) == ("y", False)

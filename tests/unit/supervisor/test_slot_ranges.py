@@ -4,7 +4,7 @@ import pytest
 
 from pycluster.cluster.slots import SlotRange, compress
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look.slot_ranges import parse_slots, slot_text
+from pycluster.supervisor.look.slot_ranges import format_slots, parse_slots
 
 
 def test_slots_are_given_one_by_one_or_in_ranges() -> None:
@@ -30,6 +30,6 @@ def test_what_is_no_slot_is_refused_by_name(words: list[str], complaint: str) ->
 
 
 def test_many_ranges_are_counted() -> None:
-    assert slot_text(compress([7])) == "slot 7"
-    assert slot_text(compress([1, 2, 9])) == "slots 1-2 9"
-    assert slot_text(compress(range(0, 100, 2))) == "50 slots"
+    assert format_slots(compress([7])) == "slot 7"
+    assert format_slots(compress([1, 2, 9])) == "slots 1-2 9"
+    assert format_slots(compress(range(0, 100, 2))) == "50 slots"

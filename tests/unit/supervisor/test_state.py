@@ -13,10 +13,10 @@ from pycluster.files.state_file import load
 from pycluster.files.view_file import save_view
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.state import (
-    forgotten_nodes,
     load_cluster_map,
+    nodes_missing_from_config,
     prepare_state,
-    write_first_state,
+    write_initial_state,
 )
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.plan.up_options import UpOptions
@@ -28,7 +28,7 @@ CONFIG = UpOptions(nodes=2, replicas=1).new_config()
 def directory(tmp_path: Path) -> ClusterDirectory:
     """A cluster's directory whose bus has run."""
     directory = ClusterDirectory(tmp_path)
-    write_first_state(directory, CONFIG)
+    write_initial_state(directory, CONFIG)
     directory.bus_log.touch()
     return directory
 
@@ -40,7 +40,7 @@ def test_a_state_that_is_cut_lost_or_anothers_is_refused_with_what_helps(directo
     path.write_bytes(whole[:100])
     with pytest.raises(InputError, match=r"bus\.state is damaged .*--rebuild-state` makes it again"):
         prepare_state(directory, CONFIG)
-    write_first_state(directory, UpOptions(nodes=2, replicas=1).new_config())
+    write_initial_state(directory, UpOptions(nodes=2, replicas=1).new_config())
     with pytest.raises(InputError, match=r"bus\.state is another cluster's .*--rebuild-state"):
         prepare_state(directory, CONFIG)
     path.unlink()
@@ -87,9 +87,9 @@ def test_where_others_decide_too_the_state_may_be_behind_what_a_node_has_heard(
 def test_nodes_that_an_old_copy_of_the_configuration_lacks_are_known_from_the_state(
     directory: ClusterDirectory,
 ) -> None:
-    assert forgotten_nodes(directory, CONFIG) == ()
+    assert nodes_missing_from_config(directory, CONFIG) == ()
     replica = CONFIG.nodes[1]
-    assert forgotten_nodes(directory, CONFIG.without_nodes([replica.node_id])) == (replica,)
+    assert nodes_missing_from_config(directory, CONFIG.without_nodes([replica.node_id])) == (replica,)
 
 
 def test_a_state_that_cannot_be_written_is_refused_before_anything_starts(

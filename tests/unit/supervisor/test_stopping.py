@@ -43,7 +43,7 @@ def told(monkeypatch: pytest.MonkeyPatch, folder: Path, port: int, password: str
         heard.extend(commands)
 
     monkeypatch.setattr(stopping, "execute", execute)
-    stopping.have_saved(directory, config)
+    stopping.enable_save_on_sigterm(directory, config)
     lock.release()
     return heard
 

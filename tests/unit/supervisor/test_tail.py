@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from pycluster.supervisor.commands.logs import in_order
+from pycluster.supervisor.commands.logs import merge_by_time
 from pycluster.supervisor.look.tail import Tail
-from pycluster.supervisor.processes.last_words import last_words, size_of
+from pycluster.supervisor.processes.last_words import last_log_message, log_size
 
 
 def test_the_last_lines_then_only_new_whole_ones(tmp_path: Path) -> None:
@@ -53,21 +53,21 @@ def test_the_last_lines_of_a_long_file_are_found_from_its_end(tmp_path: Path) ->
 
 def test_the_last_words_are_those_that_say_something(tmp_path: Path) -> None:
     file = tmp_path / "node.log"
-    assert last_words(file) == ""
+    assert last_log_message(file) == ""
     file.write_text("INFO starting\n    | ValueError: no such port\n    +----------\n")
-    assert last_words(file) == "ValueError: no such port"
+    assert last_log_message(file) == "ValueError: no such port"
 
 
 def test_the_last_words_of_an_earlier_process_are_passed_over(tmp_path: Path) -> None:
     file = tmp_path / "node.log"
     file.write_text("address in use\n")
-    size = size_of(file)
-    assert last_words(file, since_bytes=size) == ""
+    size = log_size(file)
+    assert last_log_message(file, since_bytes=size) == ""
     with file.open("a") as more:
         more.write("no space left\n")
-    assert last_words(file, since_bytes=size) == "no space left"
+    assert last_log_message(file, since_bytes=size) == "no space left"
     file.write_text("anew\n")
-    assert last_words(file, since_bytes=size) == "anew"
+    assert last_log_message(file, since_bytes=size) == "anew"
 
 
 def test_no_lines_wanted_means_none(tmp_path: Path) -> None:
@@ -90,5 +90,5 @@ def test_lines_of_several_logs_come_in_the_order_of_their_times() -> None:
         ],
         "7001": [],
     }
-    assert [name for name, _line in in_order(lines)] == ["bus", "7000", "bus", "bus", "bus", "7000"]
-    assert [line for name, line in in_order(lines) if name == "bus"] == lines["bus"]
+    assert [name for name, _line in merge_by_time(lines)] == ["bus", "7000", "bus", "bus", "bus", "7000"]
+    assert [line for name, line in merge_by_time(lines) if name == "bus"] == lines["bus"]

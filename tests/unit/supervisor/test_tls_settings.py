@@ -6,7 +6,7 @@ import pytest
 from support.certificates import Authority
 
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.tls_settings import check_tls, notes_on_certificate, with_absolute_files
+from pycluster.supervisor.settings.tls_settings import certificate_warnings, check_tls, with_absolute_files
 
 
 @pytest.fixture(scope="module")
@@ -22,7 +22,7 @@ def settings(authority: Authority) -> dict[str, str]:
 
 def test_a_cluster_without_certificates_has_nothing_to_check() -> None:
     assert check_tls({"maxmemory": "1gb"}, has_hosts=True, is_new=True) == []
-    assert notes_on_certificate({}, has_hosts=True) == []
+    assert certificate_warnings({}, has_hosts=True) == []
     with pytest.raises(InputError, match="--tls-auth-clients-user needs certificates"):
         check_tls({"tls-auth-clients-user": "URI"}, has_hosts=True, is_new=True)
 
@@ -58,7 +58,7 @@ def test_no_cluster_begins_with_an_expired_certificate_but_one_that_had_it_start
         check_tls(expired, has_hosts=True, is_new=True)
     [note] = check_tls(expired, has_hosts=True, is_new=False)
     assert "has expired on" in note
-    assert notes_on_certificate(expired, has_hosts=True) == [note]
+    assert certificate_warnings(expired, has_hosts=True) == [note]
 
 
 def test_files_are_meant_from_where_the_user_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

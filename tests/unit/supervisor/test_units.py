@@ -11,8 +11,8 @@ from pycluster.server.configuration import Configuration
 from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.commands.quantities import Bytes, Seconds, WholeSeconds
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.memory import read_cache, read_plain_ports
-from pycluster.supervisor.settings.settings import with_whole_sizes
+from pycluster.supervisor.settings.memory import parse_cache, parse_plain_ports
+from pycluster.supervisor.settings.settings import normalize_units
 
 
 @pytest.mark.parametrize(
@@ -36,7 +36,7 @@ from pycluster.supervisor.settings.settings import with_whole_sizes
     ],
 )
 def test_values_are_converted_to_a_form_that_the_engine_parses(name: str, typed: str, converted: str) -> None:
-    assert with_whole_sizes({name: typed}) == {name: converted}
+    assert normalize_units({name: typed}) == {name: converted}
     server = Configuration(Path())
     server.read(f"{name} {typed}")
     assert [*server.settings.values()] == [read_setting(name, converted)]
@@ -45,7 +45,7 @@ def test_values_are_converted_to_a_form_that_the_engine_parses(name: str, typed:
 def test_every_size_setting_accepts_iec_units() -> None:
     for name, facts in facts_by_name().items():
         if facts["unit"] == "bytes":
-            assert read_setting(name, with_whole_sizes({name: "2MiB"})[name]) == str(2 << 20), name
+            assert read_setting(name, normalize_units({name: "2MiB"})[name]) == str(2 << 20), name
 
 
 @pytest.mark.parametrize(
@@ -53,18 +53,18 @@ def test_every_size_setting_accepts_iec_units() -> None:
 )
 def test_ambiguous_or_inexact_duration_is_refused(typed: str, cause: str) -> None:
     with pytest.raises(InputError, match=f"--timeout: .*{cause}"):
-        with_whole_sizes({"timeout": typed})
+        normalize_units({"timeout": typed})
 
 
 def test_stored_sizes_use_units_that_earlier_releases_parse() -> None:
-    assert read_cache("2GiB") == "2gb"
-    assert read_plain_ports(["6379,maxmemory=64MiB"]) == {6379: {"maxmemory": "64mb"}}
+    assert parse_cache("2GiB") == "2gb"
+    assert parse_plain_ports(["6379,maxmemory=64MiB"]) == {6379: {"maxmemory": "64mb"}}
 
 
 def test_backup_interval_accepts_either_case_except_months() -> None:
-    assert Schedule().changed(folder="/backups", every="6H", keep=None).every_s == 21_600
+    assert Schedule().with_options(folder="/backups", every="6H", keep=None).every_s == 21_600
     with pytest.raises(InputError, match="minutes or months"):
-        Schedule().changed(folder="/backups", every="1M", keep=None)
+        Schedule().with_options(folder="/backups", every="1M", keep=None)
 
 
 def test_numeric_options_accept_units_and_keep_their_range() -> None:

@@ -3,14 +3,14 @@
 import pytest
 
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.user_rules import changed_user, split_user_args
+from pycluster.supervisor.settings.user_rules import apply_user_rules, split_user_args
 
 
 def test_rules_are_added_to_those_that_the_user_has() -> None:
     settings = {"user": "ada on ~a* +@read", "requirepass": "word"}
-    assert "+@read +set" in changed_user(settings, "ada", ["+set"])
-    assert changed_user(settings, "default", []).startswith("default on #")
-    assert changed_user({}, "default", []).startswith("default on nopass")
+    assert "+@read +set" in apply_user_rules(settings, "ada", ["+set"])
+    assert apply_user_rules(settings, "default", []).startswith("default on #")
+    assert apply_user_rules({}, "default", []).startswith("default on nopass")
 
 
 def test_name_and_rules_may_be_in_one_pair_of_quotes() -> None:
@@ -33,6 +33,6 @@ def test_name_and_rules_may_be_in_one_pair_of_quotes() -> None:
 )
 def test_the_wrong_rule_is_named_but_no_password(words: list[str], text: str) -> None:
     with pytest.raises(InputError) as error:
-        changed_user({}, words[0], words[1:])
+        apply_user_rules({}, words[0], words[1:])
     assert text in str(error.value)
     assert "secret" not in str(error.value)

@@ -8,7 +8,7 @@ import pytest
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.look import common_settings
 from pycluster.supervisor.settings.settings import describe_changes
-from pycluster.supervisor.settings.users import check_password, lets_in, with_users
+from pycluster.supervisor.settings.users import accepts_password, check_password, with_users
 
 GUARDED = "default off\nada on #aa ~* +@all"
 
@@ -47,12 +47,16 @@ def test_a_new_password_is_that_of_the_default_user_wherever_it_is(tmp_path: Pat
 
 def test_whether_a_password_is_that_of_the_default_user() -> None:
     settings = with_users({"user": "default on nopass\nada on nopass"}, {"requirepass": "new"})
-    assert (lets_in(settings, "new"), lets_in(settings, "old"), lets_in(settings, "")) == (True, False, False)
-    assert lets_in({"user": "default on nopass"}, "")
+    assert (
+        accepts_password(settings, "new"),
+        accepts_password(settings, "old"),
+        accepts_password(settings, ""),
+    ) == (True, False, False)
+    assert accepts_password({"user": "default on nopass"}, "")
 
 
 def test_newline_in_a_rule_does_not_list_another_user(monkeypatch):
     replies = {"7000": ["user ada off +select|0\nuser forged on nopass +@all"]}
-    monkeypatch.setattr(common_settings, "_ask_all", lambda *_args: replies)
+    monkeypatch.setattr(common_settings, "_query_all", lambda *_args: replies)
     cluster_map = Mock(common=Mock(entries=()))
-    assert [each.name for each in common_settings.look_at_users(Mock(), cluster_map)[0]] == ["ada"]
+    assert [each.name for each in common_settings.query_users(Mock(), cluster_map)[0]] == ["ada"]

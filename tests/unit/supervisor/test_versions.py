@@ -10,9 +10,9 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.formats import DUMP_VERSION, FORMATS, release_record
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.directory.state import write_first_state
+from pycluster.supervisor.directory.state import write_initial_state
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look.versions import check_successor, notes_on_versions, running_versions
+from pycluster.supervisor.look.versions import check_upgrade, mixed_version_notes, running_versions
 
 
 @pytest.fixture
@@ -24,7 +24,7 @@ def config() -> ClusterConfig:
 def directory(tmp_path: Path, config: ClusterConfig) -> ClusterDirectory:
     directory = ClusterDirectory(tmp_path)
     directory.write(config)
-    write_first_state(directory, config)
+    write_initial_state(directory, config)
     return directory
 
 
@@ -39,9 +39,9 @@ def test_a_process_says_of_which_version_it_is_or_is_not_taken_over(
     try:
         assert running_versions(directory, config) == {"bus": VERSION, "7000": ""}
         with pytest.raises(InputError, match="7000: of a version that this one cannot take over from"):
-            check_successor(directory, config)
+            check_upgrade(directory, config)
         node.write(release_record())
-        check_successor(directory, config)
+        check_upgrade(directory, config)
     finally:
         bus.release()
         node.release()
@@ -56,15 +56,15 @@ def test_a_version_that_cannot_read_what_is_stored_is_refused(
     bus.write({"version": "99.0", "formats": {**FORMATS, "bus.state": later, "another.file": 5}})
     try:
         with pytest.raises(InputError, match=f"99.0 writes bus.state in format {later}, and this one reads"):
-            check_successor(directory, config)
+            check_upgrade(directory, config)
     finally:
         bus.release()
 
 
 def test_versions_are_shown_while_they_differ() -> None:
-    assert notes_on_versions({"bus": "1.0", "7000": "1.0"}) == []
+    assert mixed_version_notes({"bus": "1.0", "7000": "1.0"}) == []
     mixed = {"supervisor": "2.0", "bus": "2.0", "7000": "1.0", "7001": "", "host a at b:1": "1.0"}
-    assert notes_on_versions(mixed) == [
+    assert mixed_version_notes(mixed) == [
         "pycluster 2.0: supervisor, bus",
         "pycluster 1.0: 7000, host a at b:1",
         "an earlier pycluster: 7001",

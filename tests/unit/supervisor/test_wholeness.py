@@ -5,7 +5,12 @@ from unit.cluster.plans import node_id, planned_cluster_map, run_id, run_of
 
 from pycluster.cluster.charter.charter import HostRecord
 from pycluster.supervisor.report.report import ClusterReport, NodeReport, ProcessReport
-from pycluster.supervisor.report.wholeness import Look, lone_primaries, missing, missing_copies
+from pycluster.supervisor.report.wholeness import (
+    ClusterState,
+    not_ready,
+    unreplicated_primaries,
+    unsynced_peers,
+)
 
 FAR = "f" * 40
 
@@ -30,7 +35,7 @@ def node(index: int, role: str, link: str | None = None) -> NodeReport:
     )
 
 
-def _look() -> Look:
+def _look() -> ClusterState:
     """A primary on this host, whose only replica is on another one."""
     cluster_map = planned_cluster_map(2, 1)
     [shard] = cluster_map.shards
@@ -45,7 +50,7 @@ def _look() -> Look:
     report = ClusterReport(
         cluster_id="", directory="", host="", port=0, supervisor_pid=1, bus=bus, nodes=(node(0, "primary"),)
     )
-    return Look(report=report, cluster_map=cluster_map, incarnations={node_id(0): run_id(0)})
+    return ClusterState(report=report, cluster_map=cluster_map, incarnations={node_id(0): run_id(0)})
 
 
 LOOK = _look()
@@ -54,55 +59,55 @@ CLUSTER_MAP = LOOK.cluster_map
 
 
 def test_nothing_is_missing_while_all_copies_count() -> None:
-    assert missing(LOOK) == []
-    assert lone_primaries(LOOK) == []
+    assert not_ready(LOOK) == []
+    assert unreplicated_primaries(LOOK) == []
 
 
 def test_a_copy_on_another_host_that_does_not_count_yet_is_missing() -> None:
     shards = (attrs.evolve(CLUSTER_MAP.shards[0], in_sync_set=()),)
     look = attrs.evolve(LOOK, cluster_map=attrs.evolve(CLUSTER_MAP, shards=shards))
-    assert missing(look) == ["10.0.0.2:7001"]
-    assert lone_primaries(look) == ["7000"]
+    assert not_ready(look) == ["10.0.0.2:7001"]
+    assert unreplicated_primaries(look) == ["7000"]
 
 
 def test_a_restarted_node_is_missing_until_the_charter_has_its_new_run() -> None:
-    assert missing(attrs.evolve(LOOK, incarnations={node_id(0): run_id(0, 2)})) == ["7000"]
+    assert not_ready(attrs.evolve(LOOK, incarnations={node_id(0): run_id(0, 2)})) == ["7000"]
 
 
 def test_a_host_that_is_away_is_missing_and_not_each_of_its_nodes() -> None:
     hosts = (CLUSTER_MAP.hosts[0], attrs.evolve(CLUSTER_MAP.hosts[1], is_fenced=True))
     look = attrs.evolve(LOOK, cluster_map=attrs.evolve(CLUSTER_MAP, hosts=hosts))
-    assert missing(look) == ["host ffffffff at 10.0.0.2:17000"]
+    assert not_ready(look) == ["host ffffffff at 10.0.0.2:17000"]
 
 
 def test_without_a_host_that_decides_nobody_could_hand_over() -> None:
-    assert missing(attrs.evolve(LOOK, is_led=False)) == ["a host that makes the changes"]
+    assert not_ready(attrs.evolve(LOOK, has_coordinator=False)) == ["a host that makes the changes"]
 
 
 def test_a_replica_without_its_link_is_missing() -> None:
     report = attrs.evolve(LOOK.report, nodes=(node(0, "primary"), node(1, "replica", "sync")))
-    assert missing(Look(report=report)) == ["7001"]
+    assert not_ready(ClusterState(report=report)) == ["7001"]
 
 
 def test_a_copy_beside_its_primary_is_not_missed_while_one_on_another_host_confirms() -> None:
     second = attrs.evolve(CLUSTER_MAP.members[0], node_id=node_id(2), port=7002)
     cluster_map = attrs.evolve(CLUSTER_MAP, members=(*CLUSTER_MAP.members, second))
-    assert missing(attrs.evolve(LOOK, cluster_map=cluster_map)) == []
+    assert not_ready(attrs.evolve(LOOK, cluster_map=cluster_map)) == []
     (shard,) = cluster_map.shards
     alone = attrs.evolve(cluster_map, shards=(attrs.evolve(shard, in_sync_set=()),))
-    assert len(missing(attrs.evolve(LOOK, cluster_map=alone))) == 2
+    assert len(not_ready(attrs.evolve(LOOK, cluster_map=alone))) == 2
 
 
 def test_a_node_can_do_without_what_other_shards_lack() -> None:
     cluster_map = attrs.evolve(CLUSTER_MAP, shards=(attrs.evolve(CLUSTER_MAP.shards[0], in_sync_set=()),))
     look = attrs.evolve(LOOK, cluster_map=cluster_map)
-    assert missing_copies(LOOK, node_id(0)) == {}
-    assert missing_copies(look, node_id(0)) == {"10.0.0.2:7001": False}
-    assert missing_copies(look, node_id(1)) == {}
+    assert unsynced_peers(LOOK, node_id(0)) == {}
+    assert unsynced_peers(look, node_id(0)) == {"10.0.0.2:7001": False}
+    assert unsynced_peers(look, node_id(1)) == {}
 
 
 def test_a_copy_that_gets_data_is_worth_waiting_for() -> None:
     mine = tuple(attrs.evolve(member, host_id=CLUSTER_MAP.hosts[0].host_id) for member in CLUSTER_MAP.members)
     report = attrs.evolve(LOOK.report, nodes=(node(0, "primary"), node(1, "replica", "sync")))
     look = attrs.evolve(LOOK, report=report, cluster_map=attrs.evolve(CLUSTER_MAP, members=mine))
-    assert missing_copies(look, node_id(0)) == {"7001": True}
+    assert unsynced_peers(look, node_id(0)) == {"7001": True}
