@@ -15,21 +15,21 @@ EARLY_KEYS_MAX = 100_000
 
 
 @attrs.define
-class Changes:
+class ChangeTracker:
     """The modified keys, shared by all sources of an import.
 
     Attributes:
         dirty: Keys that cannot be kept in sync by replaying commands, and are copied from the source instead.
         stale: Dirty keys that have changed since they were last copied.
         touched: Other keys that have changed since they were last compared.
-        slots_emptied: How many times the source flushed slots, which deletes keys without naming them.
+        slot_flushes: How many times the source flushed slots, which deletes keys without naming them.
         all_compared: The full comparison has started, so ``touched`` must now be complete.
     """
 
     dirty: set[bytes] = attrs.field(factory=set)
     stale: set[bytes] = attrs.field(factory=set)
     touched: set[bytes] = attrs.field(factory=set)
-    slots_emptied: int = 0
+    slot_flushes: int = 0
     all_compared: bool = False
 
     def __len__(self) -> int:

@@ -15,14 +15,14 @@ from pycluster.supervisor.commands.quantities import Seconds
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import pluralize
-from pycluster.transfer.ends import End, end_of_cluster, end_of_url, why_unreachable
-from pycluster.transfer.options import OnePlaceCommand
+from pycluster.transfer.ends import Endpoint, cluster_endpoint, endpoint_from_url, unreachable_message
+from pycluster.transfer.options import SingleEndpointCommand
 
 PAUSE_S_DEFAULT = 10.0
 PAUSE_S_MAX = 600.0
 
 
-@click.command("import", cls=OnePlaceCommand)
+@click.command("import", cls=SingleEndpointCommand)
 @click.argument("source", metavar="redis://[USER:PASSWORD@]HOST:PORT")
 @click.option(
     "--password-file",
@@ -102,12 +102,12 @@ def import_command(
         _import_plain(source, password, target, path, plain_port, replace, follow, cut_over, pause_ms)
         return
     try:
-        source_seeds, source_settings = end_of_url(source, client_password(password_file))
+        source_seeds, source_settings = endpoint_from_url(source, client_password(password_file))
         target_password = read_password(to_password_file) if to_password_file else None
         target_seeds, target_settings = (
-            end_of_url(target, target_password) if target else end_of_cluster(path)
+            endpoint_from_url(target, target_password) if target else cluster_endpoint(path)
         )
-        tls = _tls_of(source_settings)
+        tls = _replica_tls_settings(source_settings)
     except (UsageError, ValueError) as exc:
         raise InputError(str(exc)) from exc
     plan = ImportPlan(
@@ -119,8 +119,8 @@ def import_command(
         cut_over=cut_over,
         pause_ms=round(1_000 * pause_s),
     )
-    ends = ((source_seeds, source_settings), (target_seeds, target_settings))
-    trio.run(_run, ends, plan, restrict_keyboard_interrupt_to_checkpoints=True)
+    endpoints = ((source_seeds, source_settings), (target_seeds, target_settings))
+    trio.run(_run, endpoints, plan, restrict_keyboard_interrupt_to_checkpoints=True)
 
 
 def _import_plain(
@@ -138,7 +138,7 @@ def _import_plain(
     from pycluster.client.errors import UsageError
     from pycluster.supervisor.links.probe import Target
     from pycluster.transfer.errors import TransferError
-    from pycluster.transfer.plain import PlainPlan, Server, take_over
+    from pycluster.transfer.plain import PlainPlan, Server, import_into_plain_port
 
     if target is not None:
         raise InputError("--plain-port cannot be used with --to: it refers to the cluster in --dir")
@@ -148,23 +148,25 @@ def _import_plain(
         ports = ", ".join(map(str, plain_ports)) or "none"
         raise InputError(f"the cluster has no plain port {plain_port}; it has {ports}")
     try:
-        [(host, port), *_others], settings = end_of_url(source, password)
+        [(host, port), *_others], settings = endpoint_from_url(source, password)
     except (UsageError, ValueError) as exc:
         raise InputError(str(exc)) from exc
     if settings.get("ssl"):
         raise InputError("--plain-port does not support a TLS source: enable a plaintext port on the source")
-    there = Target.from_bind(config.host, plain_port)
+    local_address = Target.from_bind(config.host, plain_port)
     login = tuple(settings[name] for name in ("username", "password") if settings.get(name))
     plan = PlainPlan(
         replace=replace, cut_over=cut_over, pause_ms=pause_ms, follow=_wait_for_interrupt if follow else None
     )
-    own = Server(host=there.host, port=there.port, secret=config.secret)
+    local_server = Server(host=local_address.host, port=local_address.port, secret=config.secret)
     try:
-        keys = take_over(Server(host=host, port=port, login=login), own, plan, click.echo)
+        keys = import_into_plain_port(
+            Server(host=host, port=port, login=login), local_server, plan, click.echo
+        )
     except TransferError as exc:
         raise SupervisorError(str(exc)) from exc
-    shown = ", ".join(f"{count} in database {number}" for number, count in sorted(keys.items()))
-    click.echo(f"port {plain_port} has all data: {shown or 'no keys'}")
+    summary = ", ".join(f"{count} in database {number}" for number, count in sorted(keys.items()))
+    click.echo(f"port {plain_port} has all data: {summary or 'no keys'}")
 
 
 def _wait_for_interrupt() -> None:
@@ -179,16 +181,16 @@ _REDIS_NAMES = {
 }
 
 
-def _tls_of(settings: Mapping[str, Any]) -> dict[str, str]:
+def _replica_tls_settings(settings: Mapping[str, Any]) -> dict[str, str]:
     """Convert a URL's TLS settings to a replica's ``tls-*`` settings. Raises ValueError if one is missing."""
     if not settings.get("ssl"):
         return {}
     if missing := [name for name in _REDIS_NAMES if name not in settings]:
         raise ValueError(f"a TLS source requires certificate files: add ?{'=FILE&'.join(missing)}=FILE")
-    return {ours: str(Path(settings[name]).absolute()) for name, ours in _REDIS_NAMES.items()}
+    return {setting: str(Path(settings[name]).absolute()) for name, setting in _REDIS_NAMES.items()}
 
 
-async def _run(ends: tuple[End, End], plan: Any) -> None:
+async def _run(endpoints: tuple[Endpoint, Endpoint], plan: Any) -> None:
     import trio
 
     from pycluster.client import ClusterError
@@ -196,23 +198,26 @@ async def _run(ends: tuple[End, End], plan: Any) -> None:
     from pycluster.transfer.progress import make_progress
     from pycluster.transfer.run import Import
 
-    end_wanted = trio.Event()
+    stop_requested = trio.Event()
     progress = make_progress()
     try:
         async with trio.open_nursery() as tasks:
             if plan.follow:
-                await tasks.start(_watch_interrupts, end_wanted)
-            async with _connected("source", *ends[0]) as source, _connected("cluster", *ends[1]) as target:
-                proof = await Import(source, target, plan, progress, end_wanted).run()
+                await tasks.start(_watch_interrupts, stop_requested)
+            async with (
+                _connected("source", *endpoints[0]) as source,
+                _connected("cluster", *endpoints[1]) as target,
+            ):
+                result = await Import(source, target, plan, progress, stop_requested).run()
             tasks.cancel_scope.cancel()
     except BaseExceptionGroup as group:
         _raise_first(group, (TransferError, ClusterError))
     finally:
         progress.close()
     print(
-        f"both sides are equal: {pluralize(proof.keys, 'key')}, "
-        f"{pluralize(proof.compared_values, 'value')} compared"
-        + (f", {pluralize(proof.recopied_keys, 'key')} copied again" if proof.recopied_keys else "")
+        f"both sides are equal: {pluralize(result.keys, 'key')}, "
+        f"{pluralize(result.compared_values, 'value')} compared"
+        + (f", {pluralize(result.recopied_keys, 'key')} copied again" if result.recopied_keys else "")
     )
     if plan.cut_over:
         print("writes on the source stay paused until --pause expires: switch its clients to the cluster now")
@@ -230,21 +235,21 @@ async def _connected(side: str, seeds: list[tuple[str, int]], settings: dict[str
     try:
         await client.connect()
     except NoNodeReachableError as exc:
-        raise TransferError(why_unreachable(side, exc, settings)) from exc
+        raise TransferError(unreachable_message(side, exc, settings)) from exc
     async with client:
         yield client
 
 
-async def _watch_interrupts(end_wanted: Any, *, task_status: Any) -> None:
+async def _watch_interrupts(stop_requested: Any, *, task_status: Any) -> None:
     """Stop following on the first SIGINT or SIGTERM, and abort the import on the second."""
     import trio
 
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
         task_status.started()
         async for _signum in signals:
-            if end_wanted.is_set():
+            if stop_requested.is_set():
                 raise KeyboardInterrupt
-            end_wanted.set()
+            stop_requested.set()
 
 
 def _raise_first(group: BaseExceptionGroup[BaseException], kinds: tuple[type[Exception], ...]) -> NoReturn:

@@ -11,15 +11,15 @@ import attrs
 import trio
 
 from pycluster.client import AsyncCluster
-from pycluster.transfer.changes import Changes
+from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.copying import copy_keys
-from pycluster.transfer.errors import ProofError
+from pycluster.transfer.errors import VerificationError
 from pycluster.transfer.survey import count_keys
-from pycluster.transfer.values import Look, ask, look, look_again
+from pycluster.transfer.values import ValueSample, execute_pipeline, sample_matching, sample_values
 
-KEYS_AT_ONCE = 500
-VALUES_AT_ONCE = 200
-LOOKS_AT_ONCE = 4
+KEY_BATCH_SIZE = 500
+VALUE_BATCH_SIZE = 200
+CONCURRENT_BATCHES = 4
 """The number of batches compared concurrently, so that one can be read while others wait for the target."""
 ALL_VALUES_KEYS_MAX = 100_000
 """Above this key count, only a sample of the values and the modified values are compared."""
@@ -32,14 +32,14 @@ PAUSE_VALUES_MAX = 500
 """The maximum number of modified keys to compare during the write pause. More remain only if writes arrive
 about as fast as keys can be compared, and clients should not wait for all of them.
 """
-SHRINKING = 0.5
+CONVERGENCE_RATIO = 0.5
 """Stop once a round leaves more than this fraction of the changes: writes are keeping pace with the
 comparison.
 """
 
 
 @attrs.frozen(kw_only=True)
-class Proof:
+class VerificationResult:
     """The result of a successful verification: the source's key count, the values compared and the keys
     copied again.
     """
@@ -63,7 +63,7 @@ class Comparison:
         self,
         source: AsyncCluster[bytes],
         target: AsyncCluster[bytes],
-        changes: Changes,
+        changes: ChangeTracker,
         catch_up: Callable[[], Awaitable[None]],
         *,
         target_was_empty: bool,
@@ -87,7 +87,7 @@ class Comparison:
         """
         return not self._all_compared or gaps != self._gaps
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Require another full comparison."""
         self._all_compared = False
 
@@ -106,95 +106,97 @@ class Comparison:
         self._changes.all_compared = True
         all_values = await count_keys(self._source) <= ALL_VALUES_KEYS_MAX
         async for keys in _scan(self._source):
-            there = await ask(self._target, [("EXISTS", key) for key in keys])
+            exists_replies = await execute_pipeline(self._target, [("EXISTS", key) for key in keys])
             self._changes.touch(
-                key for key, is_there in zip(keys, there, strict=True) if all_values or not is_there
+                key for key, exists in zip(keys, exists_replies, strict=True) if all_values or not exists
             )
             self.keys_done += len(keys)
-            await self._not_too_many()
+            await self._limit_pending_changes()
         if not all_values:
             self._changes.touch(await _sample(self._source))
         if self._target_was_empty and await count_keys(self._source) != await count_keys(self._target):
             async for keys in _scan(self._target):
-                there = await ask(self._source, [("EXISTS", key) for key in keys])
-                self._changes.touch(key for key, is_there in zip(keys, there, strict=True) if not is_there)
-                await self._not_too_many()
+                exists_replies = await execute_pipeline(self._source, [("EXISTS", key) for key in keys])
+                self._changes.touch(
+                    key for key, exists in zip(keys, exists_replies, strict=True) if not exists
+                )
+                await self._limit_pending_changes()
 
-    async def settle(self) -> None:
+    async def converge(self) -> None:
         """Compare and copy modified keys until few remain or their number stops shrinking."""
         before = float("inf")
-        while CHANGES_SMALL < len(self._changes) <= before * SHRINKING:
+        while CHANGES_SMALL < len(self._changes) <= before * CONVERGENCE_RATIO:
             before = len(self._changes)
-            await self._look_at_changes()
+            await self._compare_changes()
 
-    async def finish(self) -> Proof:
+    async def finish(self) -> VerificationResult:
         """Run the final comparison and return the result. Writes must be paused and the target caught up.
 
         Raises:
-            ProofError: a key differs.
+            VerificationError: a key differs.
             TargetError: the target rejected a key.
             ClusterError: the source or the target is not responding.
         """
         await self._copy_stale()
         touched = self._changes.take_touched()
         keys = sorted({*touched[:: len(touched) // PAUSE_VALUES_MAX + 1], *self._different})
-        different = await self._different_of(keys)
+        different = await self._find_differences(keys)
         if different:
             # These keys were written just before the pause and did not replicate correctly. Copy them and
             # compare again.
             self._changes.mark_dirty(different)
             await self._copy_stale()
-            different = await self._different_of(list(different))
-        for key, (theirs, ours) in different.items():
-            raise ProofError(
-                f"key {key!r} differs: it is {_shown(theirs)} on the source and {_shown(ours)} in the cluster"
+            different = await self._find_differences(list(different))
+        for key, (on_source, on_target) in different.items():
+            raise VerificationError(
+                f"key {key!r} differs: it is {_describe_value(on_source)} on the source and {_describe_value(on_target)} in the cluster"
             )
-        return Proof(
+        return VerificationResult(
             keys=await count_keys(self._source),
             compared_values=self._compared,
             recopied_keys=self._recopied,
         )
 
-    async def _not_too_many(self) -> None:
+    async def _limit_pending_changes(self) -> None:
         if len(self._changes) > CHANGES_LARGE:
-            await self._look_at_changes()
+            await self._compare_changes()
 
-    async def _look_at_changes(self) -> None:
-        different = await self._different_of(self._changes.take_touched(), wait=True)
+    async def _compare_changes(self) -> None:
+        different = await self._find_differences(self._changes.take_touched(), wait=True)
         # Keys modified since they were read will be compared or copied again anyway.
-        lost = different.keys() - self._changes.touched - self._changes.stale
-        self._changes.mark_dirty(lost)
-        self._different |= lost
+        mismatched = different.keys() - self._changes.touched - self._changes.stale
+        self._changes.mark_dirty(mismatched)
+        self._different |= mismatched
         if self._changes.stale:
             # In-flight commands for these keys must not arrive after the copy.
             await self._catch_up()
             await self._copy_stale()
 
-    async def _different_of(
+    async def _find_differences(
         self, keys: Sequence[bytes], *, wait: bool = False
-    ) -> dict[bytes, tuple[Look, Look]]:
+    ) -> dict[bytes, tuple[ValueSample, ValueSample]]:
         """Return the keys that differ, each with its source and target values."""
-        different: dict[bytes, tuple[Look, Look]] = {}
-        portions = (keys[at : at + VALUES_AT_ONCE] for at in range(0, len(keys), VALUES_AT_ONCE))
+        different: dict[bytes, tuple[ValueSample, ValueSample]] = {}
+        batches = (keys[at : at + VALUE_BATCH_SIZE] for at in range(0, len(keys), VALUE_BATCH_SIZE))
 
-        async def compare_portions() -> None:
-            for some in portions:
-                theirs = await look(self._source, some)
+        async def compare_batches() -> None:
+            for batch in batches:
+                on_source = await sample_values(self._source, batch)
                 if wait:
                     await self._catch_up()
-                ours = await look_again(self._target, some, theirs)
-                for key, one, other in zip(some, theirs, ours, strict=True):
-                    if not one.is_like(other):
-                        different[key] = (one, other)
-                self._compared += len(some)
+                on_target = await sample_matching(self._target, batch, on_source)
+                for key, source_value, target_value in zip(batch, on_source, on_target, strict=True):
+                    if not source_value.matches(target_value):
+                        different[key] = (source_value, target_value)
+                self._compared += len(batch)
 
         async with trio.open_nursery() as tasks:
-            for _ in range(LOOKS_AT_ONCE):
-                tasks.start_soon(compare_portions)
-        for key, (one, _other) in different.items():
+            for _ in range(CONCURRENT_BATCHES):
+                tasks.start_soon(compare_batches)
+        for key, (source_value, _target_value) in different.items():
             is_settled = key not in self._changes.dirty and key not in self._changes.touched
-            if one.kind == "none" and is_settled and not self._gaps:
-                raise ProofError(f"key {key!r} exists in the cluster but not on the source")
+            if source_value.kind == "none" and is_settled and not self._gaps:
+                raise VerificationError(f"key {key!r} exists in the cluster but not on the source")
         return different
 
     async def _copy_stale(self) -> None:
@@ -204,14 +206,14 @@ class Comparison:
 
 
 async def _scan(cluster: AsyncCluster[bytes]) -> AsyncIterator[list[bytes]]:
-    some: list[bytes] = []
-    async for key in cluster.scan_iter(count=KEYS_AT_ONCE):
-        some.append(key)
-        if len(some) == KEYS_AT_ONCE:
-            yield some
-            some = []
-    if some:
-        yield some
+    batch: list[bytes] = []
+    async for key in cluster.scan_iter(count=KEY_BATCH_SIZE):
+        batch.append(key)
+        if len(batch) == KEY_BATCH_SIZE:
+            yield batch
+            batch = []
+    if batch:
+        yield batch
 
 
 async def _sample(cluster: AsyncCluster[bytes]) -> set[bytes]:
@@ -224,8 +226,8 @@ async def _sample(cluster: AsyncCluster[bytes]) -> set[bytes]:
     return keys - {None}
 
 
-def _shown(look: Look) -> str:
-    if look.kind == "none":
+def _describe_value(value: ValueSample) -> str:
+    if value.kind == "none":
         return "missing"
-    text = repr(look.part)
-    return f"a {look.kind} of length {look.size}, {text if len(text) <= 100 else text[:97] + '...'}"
+    text = repr(value.part)
+    return f"a {value.kind} of length {value.size}, {text if len(text) <= 100 else text[:97] + '...'}"

@@ -5,10 +5,10 @@ from collections.abc import AsyncIterator, Sequence
 from pycluster.client import AsyncCluster, ResponseError
 from pycluster.client.errors import OutOfMemoryError
 from pycluster.transfer.errors import TargetError
-from pycluster.transfer.values import Command, ask
+from pycluster.transfer.values import Command, execute_pipeline
 
-KEYS_AT_ONCE = 100
-BYTES_AT_ONCE = 16 * 1024 * 1024
+BATCH_KEYS_MAX = 100
+BATCH_BYTES_MAX = 16 * 1024 * 1024
 """The size limit of a batch. A larger value is copied on its own."""
 
 
@@ -16,38 +16,44 @@ async def copy_keys(source: AsyncCluster[bytes], target: AsyncCluster[bytes], ke
     """Overwrite or delete these keys in the target to match the source. Raises TargetError or
     ClusterError.
     """
-    async for some in _portions(source, keys):
+    async for chunk in _batches(source, keys):
         # Use PTTL, because servers before 7.0 do not have PEXPIRETIME.
-        found = await ask(source, [command for key in some for command in (("DUMP", key), ("PTTL", key))])
-        commands = [_copying(*each) for each in zip(some, found[::2], found[1::2], strict=True)]
-        for key, reply in zip(some, await ask(target, commands, raise_on_error=False), strict=True):
+        replies = await execute_pipeline(
+            source, [command for key in chunk for command in (("DUMP", key), ("PTTL", key))]
+        )
+        commands = [_copy_command(*each) for each in zip(chunk, replies[::2], replies[1::2], strict=True)]
+        for key, reply in zip(
+            chunk, await execute_pipeline(target, commands, raise_on_error=False), strict=True
+        ):
             if isinstance(reply, OutOfMemoryError):
-                raise TargetError(FULL) from reply
+                raise TargetError(TARGET_FULL_MESSAGE) from reply
             if isinstance(reply, ResponseError):
                 raise TargetError(f"the cluster rejected key {key!r:.100}: {reply}") from reply
 
 
-FULL = "the cluster is out of memory: raise its maxmemory or add nodes"
+TARGET_FULL_MESSAGE = "the cluster is out of memory: raise its maxmemory or add nodes"
 
 
-async def _portions(source: AsyncCluster[bytes], keys: Sequence[bytes]) -> AsyncIterator[list[bytes]]:
+async def _batches(source: AsyncCluster[bytes], keys: Sequence[bytes]) -> AsyncIterator[list[bytes]]:
     """Split the keys into batches that are bounded by count and memory usage."""
-    for at in range(0, len(keys), KEYS_AT_ONCE):
-        some = keys[at : at + KEYS_AT_ONCE]
-        sizes = await ask(source, [("MEMORY", "USAGE", key) for key in some], raise_on_error=False)
-        portion, portion_bytes = list[bytes](), 0
-        for key, size in zip(some, sizes, strict=True):
+    for at in range(0, len(keys), BATCH_KEYS_MAX):
+        chunk = keys[at : at + BATCH_KEYS_MAX]
+        sizes = await execute_pipeline(
+            source, [("MEMORY", "USAGE", key) for key in chunk], raise_on_error=False
+        )
+        batch, batch_bytes = list[bytes](), 0
+        for key, size in zip(chunk, sizes, strict=True):
             # Assume size 0 if MEMORY USAGE is denied or the key no longer exists.
             size_bytes = size if isinstance(size, int) else 0
-            if portion and portion_bytes + size_bytes > BYTES_AT_ONCE:
-                yield portion
-                portion, portion_bytes = [], 0
-            portion.append(key)
-            portion_bytes += size_bytes
-        yield portion
+            if batch and batch_bytes + size_bytes > BATCH_BYTES_MAX:
+                yield batch
+                batch, batch_bytes = [], 0
+            batch.append(key)
+            batch_bytes += size_bytes
+        yield batch
 
 
-def _copying(key: bytes, payload: bytes | None, ttl_ms: int) -> Command:
+def _copy_command(key: bytes, payload: bytes | None, ttl_ms: int) -> Command:
     if payload is None or ttl_ms == -2:
         return ("UNLINK", key)
     # PTTL returns -1 for a key without an expiry, which RESTORE expects as 0.

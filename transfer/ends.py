@@ -13,13 +13,13 @@ if TYPE_CHECKING:
     from pycluster.client import Cluster
     from pycluster.supervisor.directory.layout import ClusterDirectory
 
-URL_WITH_AUTHORITY = "rediss://HOST:PORT?ssl_ca_certs=FILE"
+TLS_URL_EXAMPLE = "rediss://HOST:PORT?ssl_ca_certs=FILE"
 
-End = tuple[list[tuple[str, int]], dict[str, Any]]
+Endpoint = tuple[list[tuple[str, int]], dict[str, Any]]
 """Seed addresses and client settings."""
 
 
-def end_of_url(text: str, password: str | None) -> End:
+def endpoint_from_url(text: str, password: str | None) -> Endpoint:
     """Parse a URL or HOST:PORT into an endpoint. `password` is used if the URL contains none.
 
     Raises:
@@ -44,16 +44,16 @@ def end_of_url(text: str, password: str | None) -> End:
     return list(parsed.seeds), settings
 
 
-def name_of_end(end: End) -> str:
+def endpoint_name(endpoint: Endpoint) -> str:
     """Return a URL for messages and manifests: the scheme and addresses, without credentials or settings."""
     from pycluster.client import Address
 
-    seeds, settings = end
+    seeds, settings = endpoint
     addresses = ",".join(str(Address(*seed)) for seed in seeds)
     return f"{'rediss' if settings.get('ssl') else 'redis'}://{addresses}"
 
 
-def end_of_cluster(path: Path) -> End:
+def cluster_endpoint(path: Path) -> Endpoint:
     """Return the endpoint of the sharded nodes in a cluster directory. Raises InputError if it has no
     cluster.
     """
@@ -64,27 +64,27 @@ def end_of_cluster(path: Path) -> End:
     return [(target.host, target.port) for target in targets], client_options(config)
 
 
-def ends_by_port(path: Path) -> dict[int, End]:
+def endpoints_by_port(path: Path) -> dict[int, Endpoint]:
     """Return the endpoints in a cluster directory by plain port. Port 0 is the sharded keyspace, if it has
     local nodes.
     """
     from pycluster.supervisor.links.probe import Target
 
     directory, config = open_cluster(path)
-    seeds, settings = end_of_cluster(path)
-    ends: dict[int, End] = {0: (seeds, settings)} if seeds else {}
+    seeds, settings = cluster_endpoint(path)
+    endpoints: dict[int, Endpoint] = {0: (seeds, settings)} if seeds else {}
     for port in config.plain_ports:
         # A memcached-only port does not speak RESP, so connect to the primary's own port.
         is_memcached = port in config.memcached_only_ports
         target = Target.from_bind(
             *(_primary_address(directory, port) if is_memcached else (config.host, port))
         )
-        ends[port] = ([(target.host, target.port)], settings)
-    return ends
+        endpoints[port] = ([(target.host, target.port)], settings)
+    return endpoints
 
 
-def ends_of_all_hosts(path: Path) -> dict[int, End]:
-    """Like `ends_by_port`, but including the shards that have no node on this host.
+def all_endpoints(path: Path) -> dict[int, Endpoint]:
+    """Like `endpoints_by_port`, but including the shards that have no node on this host.
 
     Raises:
         StaleError: this host has no lease, so its cluster map may lack shards.
@@ -94,24 +94,24 @@ def ends_of_all_hosts(path: Path) -> dict[int, End]:
 
     directory, config = open_cluster(path)
     if not has_other_hosts(directory):
-        return ends_by_port(path)
+        return endpoints_by_port(path)
     _wait_for_lease(directory)
-    ends = ends_by_port(path)
+    endpoints = endpoints_by_port(path)
     ports = {
         shard.plain_port for shard in load_cluster_map(directory).shards if shard.plain_port or shard.slots
     }
-    for port in ports - ends.keys():
+    for port in ports - endpoints.keys():
         target = Target.from_bind(*_primary_address(directory, port))
-        ends[port] = ([(target.host, target.port)], client_options(config))
-    return dict(sorted(ends.items()))
+        endpoints[port] = ([(target.host, target.port)], client_options(config))
+    return dict(sorted(endpoints.items()))
 
 
 def _wait_for_lease(directory: "ClusterDirectory") -> None:
     from pycluster.supervisor.look.host_notes import lease_problem
     from pycluster.transfer.errors import StaleError
-    from pycluster.transfer.freshness import PATIENCE_MS, RETRY_S
+    from pycluster.transfer.freshness import RETRY_S, WAIT_TIMEOUT_MS
 
-    deadline_ms = clock.monotonic_ms() + PATIENCE_MS
+    deadline_ms = clock.monotonic_ms() + WAIT_TIMEOUT_MS
     while reason := lease_problem(directory):
         if clock.monotonic_ms() >= deadline_ms:
             raise StaleError("this host", f"it has no lease. {reason}")
@@ -130,24 +130,22 @@ def _primary_address(directory: "ClusterDirectory", plain_port: int) -> tuple[st
     return host, member.port
 
 
-def why_unreachable(side: str, error: Any, settings: dict[str, Any]) -> str:
+def unreachable_message(side: str, error: Any, settings: dict[str, Any]) -> str:
     """Build the message for a failure to connect to any seed. ``error`` is the NoNodeReachableError."""
     from pycluster.client.errors import AuthenticationError
 
     if any(isinstance(cause, AuthenticationError) for _address, cause in error.causes):
-        how = "wrong username or password" if "password" in settings else "a password is required"
-        return (
-            f"authentication to the {side} failed: {how}; the URL format is redis://[USER:PASSWORD@]HOST:PORT"
-        )
+        detail = "wrong username or password" if "password" in settings else "a password is required"
+        return f"authentication to the {side} failed: {detail}; the URL format is redis://[USER:PASSWORD@]HOST:PORT"
     reasons = "; ".join(str(cause) for _address, cause in error.causes)
     if "CERTIFICATE_VERIFY_FAILED" in reasons and "ssl_ca_certs" not in settings:
-        reasons += f"; pass the CA certificate with {URL_WITH_AUTHORITY} (after `up --tls`, it is tls/ca.crt)"
+        reasons += f"; pass the CA certificate with {TLS_URL_EXAMPLE} (after `up --tls`, it is tls/ca.crt)"
     return f"the {side} cannot be reached: {reasons}"
 
 
 @contextmanager
-def connected(side: str, end: End, **more: Any) -> Iterator["Cluster[bytes]"]:
-    """Connect a blocking client to an endpoint. ``more`` holds additional client settings.
+def connected(side: str, endpoint: Endpoint, **extra_settings: Any) -> Iterator["Cluster[bytes]"]:
+    """Connect a blocking client to an endpoint. ``extra_settings`` holds additional client settings.
 
     Raises:
         TransferError: no seed accepted the connection. The message names ``side``.
@@ -156,11 +154,11 @@ def connected(side: str, end: End, **more: Any) -> Iterator["Cluster[bytes]"]:
     from pycluster.client.errors import NoNodeReachableError
     from pycluster.transfer.errors import TransferError
 
-    ((host, port), *others), settings = end
+    ((host, port), *others), settings = endpoint
     # Use `closing`: the client's own context manager would connect before the error can be translated.
-    with closing(Cluster(host, port, seeds=others, **{**settings, **more})) as client:
+    with closing(Cluster(host, port, seeds=others, **{**settings, **extra_settings})) as client:
         try:
             client.connect()
         except NoNodeReachableError as exc:
-            raise TransferError(why_unreachable(side, exc, settings)) from exc
+            raise TransferError(unreachable_message(side, exc, settings)) from exc
         yield client

@@ -20,7 +20,7 @@ class TargetError(TransferError):
     """The target cannot accept the data."""
 
 
-class ProofError(TransferError):
+class VerificationError(TransferError):
     """The copy completed without errors, but verifying that both sides match failed."""
 
 

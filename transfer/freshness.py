@@ -24,14 +24,14 @@ from pycluster.client.options import ClientOptions
 from pycluster.runtime import clock
 from pycluster.supervisor.report.node_replies import info_fields
 from pycluster.transfer.errors import StaleError
-from pycluster.transfer.holding import Holding, slots_text
+from pycluster.transfer.holding import SlotOwnership, slots_text
 
 T = TypeVar("T")
 
 TIMEOUT_MS = 10_000
 REPLICA_TIMEOUT_MS = 1_000
 """Shorter, because replicas often report addresses that only their primary can reach."""
-PATIENCE_MS = 3_000
+WAIT_TIMEOUT_MS = 3_000
 """How long to wait for a lease to be renewed or a write to be acknowledged."""
 POLL_S = 0.02
 RETRY_S = 0.2
@@ -46,9 +46,9 @@ class Position:
     offset: int
 
     @classmethod
-    def of(cls, facts: Mapping[str, str]) -> Self:
+    def from_info(cls, info_map: Mapping[str, str]) -> Self:
         """Read the position of a primary or replica from its `INFO replication` fields."""
-        return cls(facts.get("master_replid", ""), int(facts.get("master_repl_offset", 0)))
+        return cls(info_map.get("master_replid", ""), int(info_map.get("master_repl_offset", 0)))
 
     def includes(self, other: "Position") -> bool:
         """True if data at this position contains every write up to `other`."""
@@ -64,7 +64,7 @@ class Verifier:
 
     def __init__(self, options: ClientOptions) -> None:
         self._options = attrs.evolve(options, decode_responses=True, connect_timeout_s=TIMEOUT_MS / 1_000)
-        self._views: dict[Address, Holding] = {}
+        self._views: dict[Address, SlotOwnership] = {}
         self._unreachable: set[Address] = set()
 
     def check_quorum(self, address: Address) -> None:
@@ -78,17 +78,19 @@ class Verifier:
         for _ in range(CHAIN_LENGTH_MAX):
             try:
                 with self._connect(address) as node:
-                    facts = node.info()
+                    info_map = node.info()
             except ClusterError as exc:
                 if replica is None:
                     raise
                 raise StaleError(
                     replica, f"it is a replica, and its primary cannot be queried: {exc}"
                 ) from exc
-            if facts.get("role") == "master":
+            if info_map.get("role") == "master":
                 return address
-            primary = _seen_from(address, facts.get("master_host", ""), int(facts.get("master_port", 0)))
-            if facts.get("master_link_status") != "up":
+            primary = _seen_from(
+                address, info_map.get("master_host", ""), int(info_map.get("master_port", 0))
+            )
+            if info_map.get("master_link_status") != "up":
                 raise StaleError(address, f"it is a replica, and its link to {primary} is down")
             replica, address = address, primary
         raise StaleError(address, f"it has more than {CHAIN_LENGTH_MAX} replicas upstream")
@@ -98,21 +100,21 @@ class Verifier:
         with self._connect(address) as node:
             _check_quorum(node, node.info())
             # Read the role after the lease: a deposed primary steps down before its host gets a new lease.
-            facts = node.info()
-            if facts.get("role") != "master":
+            info_map = node.info()
+            if info_map.get("role") != "master":
                 raise StaleError(address, "it is no longer a primary")
-            position = Position.of(facts)
-            replicas = [replica for _offset, replica in online_replicas(facts, address)]
-            if facts.get("cluster_enabled") == "1":
-                view = Holding.parse(node.call("CLUSTER", "NODES"), address)
-                self._check_slots(address, view, needs_majority=not _is_member(facts))
+            position = Position.from_info(info_map)
+            replicas = [replica for _offset, replica in online_replicas(info_map, address)]
+            if info_map.get("cluster_enabled") == "1":
+                view = SlotOwnership.parse(node.call("CLUSTER", "NODES"), address)
+                self._check_slots(address, view, needs_majority=not _is_member(info_map))
                 replicas += [peer.address for peer in view.replicas if peer.address is not None]
-            elif _is_member(facts):
+            elif _is_member(info_map):
                 replicas += _plain_port_replicas(node)
         self._check_not_promoted(address, position, replicas)
         return position
 
-    def check_copy(self, primary: Address, copied: Position) -> None:
+    def check_copied_position(self, primary: Address, copied: Position) -> None:
         """Check that data copied at a position is in the history of the current primary.
 
         In acknowledged mode, also wait until enough replicas have it, so that no failover can undo it.
@@ -123,30 +125,30 @@ class Verifier:
             if copied.offset and _is_member(node.info()) and _setting(node, "consistency") == "acknowledged":
                 _wait_confirmed(node, copied, int(_setting(node, "ack-replicas")))
 
-    def _check_slots(self, address: Address, view: Holding, *, needs_majority: bool) -> None:
+    def _check_slots(self, address: Address, view: SlotOwnership, *, needs_majority: bool) -> None:
         """Compare a primary's claim to its slots with the views of the other primaries."""
         if not view.slots:
             return
         votes = 1
         for peer in view.primaries:
-            if peer.address is None or (theirs := self._view_of(peer.address)) is None:
+            if peer.address is None or (peer_view := self._view_of(peer.address)) is None:
                 continue
-            if theirs.node_id != view.node_id and (disputed := theirs.slots & view.slots):
+            if peer_view.node_id != view.node_id and (disputed := peer_view.slots & view.slots):
                 raise StaleError(address, f"{peer} also claims slots {slots_text(disputed)}")
-            votes += peer in view.elsewhere and any(
+            votes += peer in view.peer_slots and any(
                 owner.node_id == view.node_id and slots & view.slots
-                for owner, slots in theirs.elsewhere.items()
+                for owner, slots in peer_view.peer_slots.items()
             )
-        voters = 1 + len(view.elsewhere)
+        voters = 1 + len(view.peer_slots)
         if needs_majority and 2 * votes <= voters:
             raise StaleError(address, f"only {votes} of {voters} primaries confirm that it owns its slots")
 
-    def _view_of(self, peer: Address) -> Holding | None:
+    def _view_of(self, peer: Address) -> SlotOwnership | None:
         """Return another primary's `CLUSTER NODES`, or None if that primary does not respond."""
         if peer not in self._views and peer not in self._unreachable:
             try:
                 with self._connect(peer) as node:
-                    self._views[peer] = Holding.parse(node.call("CLUSTER", "NODES"), peer)
+                    self._views[peer] = SlotOwnership.parse(node.call("CLUSTER", "NODES"), peer)
             except ClusterError:
                 self._unreachable.add(peer)
         return self._views.get(peer)
@@ -155,11 +157,11 @@ class Verifier:
         for replica in set(replicas) - self._unreachable:
             try:
                 with self._connect(replica, REPLICA_TIMEOUT_MS) as node:
-                    facts = node.info()
+                    info_map = node.info()
             except ClusterError:
                 self._unreachable.add(replica)
                 continue
-            if facts.get("master_replid2") == position.replication_id != facts.get("master_replid"):
+            if info_map.get("master_replid2") == position.replication_id != info_map.get("master_replid"):
                 raise StaleError(primary, f"its replica {replica} has gone through a failover")
 
     @contextmanager
@@ -171,8 +173,8 @@ class Verifier:
 
 
 def verify(options: ClientOptions, check: Callable[[Verifier], T]) -> T:
-    """Retry `check` for up to `PATIENCE_MS` until it passes. Otherwise, re-raise its last `StaleError`."""
-    deadline_ms = clock.monotonic_ms() + PATIENCE_MS
+    """Retry `check` for up to `WAIT_TIMEOUT_MS` until it passes. Otherwise, re-raise its last `StaleError`."""
+    deadline_ms = clock.monotonic_ms() + WAIT_TIMEOUT_MS
     while True:
         try:
             return check(Verifier(options))
@@ -187,13 +189,13 @@ def verify_primaries(options: ClientOptions, primaries: Sequence[Address]) -> No
     verify(options, lambda verifier: [verifier.check_primary(primary) for primary in primaries])
 
 
-def online_replicas(facts: Mapping[str, str], primary: Address) -> Iterator[tuple[int, Address]]:
+def online_replicas(info_map: Mapping[str, str], primary: Address) -> Iterator[tuple[int, Address]]:
     """Yield the acknowledged offset and address of each replica in a primary's `INFO replication`.
 
     Tools that follow the replication stream have no port, and are skipped.
     """
-    for number in range(int(facts.get("connected_slaves", 0))):
-        fields = dict(pair.partition("=")[::2] for pair in facts.get(f"slave{number}", "").split(","))
+    for number in range(int(info_map.get("connected_slaves", 0))):
+        fields = dict(pair.partition("=")[::2] for pair in info_map.get(f"slave{number}", "").split(","))
         if fields.get("state") == "online" and fields.get("ip") and int(fields.get("port", 0)):
             yield int(fields.get("offset", 0)), _seen_from(primary, fields["ip"], int(fields["port"]))
 
@@ -226,18 +228,20 @@ class _Node:
         return info_fields(self.call("INFO"))
 
 
-def _is_member(facts: Mapping[str, str]) -> bool:
+def _is_member(info_map: Mapping[str, str]) -> bool:
     """True for a node of a pycluster cluster, with slots or behind a plain port."""
-    return "pycluster_version" in facts and (facts.get("cluster_enabled") == "1" or "node_id" in facts)
+    return "pycluster_version" in info_map and (
+        info_map.get("cluster_enabled") == "1" or "node_id" in info_map
+    )
 
 
-def _check_quorum(node: _Node, facts: Mapping[str, str]) -> None:
-    if _is_member(facts):
+def _check_quorum(node: _Node, info_map: Mapping[str, str]) -> None:
+    if _is_member(info_map):
         # Without a lease the reply is NOQUORUM, even from a node with slots, which otherwise has no SENTINEL.
         node.call("SENTINEL", "CKQUORUM", "any")
-    elif facts.get("role") == "master" and facts.get("min_slaves_good_slaves") == "0":
+    elif info_map.get("role") == "master" and info_map.get("min_slaves_good_slaves") == "0":
         raise StaleError(node.address, "it has lost all replicas, and min-replicas-to-write has fenced it")
-    elif facts.get("cluster_enabled") == "1":
+    elif info_map.get("cluster_enabled") == "1":
         state = info_fields(node.call("CLUSTER", "INFO")).get("cluster_state")
         if state != "ok":
             raise StaleError(node.address, f"its cluster_state is {state}")
@@ -253,23 +257,23 @@ def _plain_port_replicas(node: _Node) -> list[Address]:
     ]
 
 
-def _wait_confirmed(node: _Node, position: Position, wanted: int) -> None:
-    """Wait until `wanted` replicas have acknowledged `position`."""
+def _wait_confirmed(node: _Node, position: Position, required: int) -> None:
+    """Wait until `required` replicas have acknowledged `position`."""
     # The engine defers this reply until all earlier writes are acknowledged, and requests ACKs from its
     # replicas.
     node.call("DBSIZE")
-    deadline_ms = clock.monotonic_ms() + PATIENCE_MS
+    deadline_ms = clock.monotonic_ms() + WAIT_TIMEOUT_MS
     while True:
-        facts = node.info()
-        if facts.get("role") != "master" or not Position.of(facts).includes(position):
+        info_map = node.info()
+        if info_map.get("role") != "master" or not Position.from_info(info_map).includes(position):
             raise StaleError(node.address, "it was replaced before the copied writes were confirmed")
-        count = sum(offset >= position.offset for offset, _replica in online_replicas(facts, node.address))
+        count = sum(offset >= position.offset for offset, _replica in online_replicas(info_map, node.address))
         # Nodes of earlier releases lack this field, and their `DBSIZE` does not wait.
-        confirmed = facts.get("confirmed_repl_offset")
-        if count >= wanted if confirmed is None else int(confirmed) >= position.offset:
+        confirmed = info_map.get("confirmed_repl_offset")
+        if count >= required if confirmed is None else int(confirmed) >= position.offset:
             return
         if clock.monotonic_ms() >= deadline_ms:
-            raise StaleError(node.address, f"its writes are confirmed by {count} of {wanted} replicas")
+            raise StaleError(node.address, f"its writes are confirmed by {count} of {required} replicas")
         time.sleep(POLL_S)
 
 

@@ -6,12 +6,12 @@ import attrs
 
 from pycluster.client import Address, AsyncCluster, ClusterError
 from pycluster.runtime import clock
-from pycluster.transfer.source import SILENCE_MAX_S, Source
+from pycluster.transfer.source import READ_TIMEOUT_S, Source
 from pycluster.transfer.survey import info
 
 
 @attrs.define
-class Heads:
+class LagTracker:
     """The sources' current replication offsets, which have to be polled.
 
     Attributes:
@@ -21,7 +21,7 @@ class Heads:
     client: AsyncCluster[bytes]
     sources: Sequence[Source]
     _offsets: dict[Address, int] = attrs.field(factory=dict, init=False)
-    _read_ms: int = attrs.field(factory=clock.monotonic_ms, init=False)
+    _polled_ms: int = attrs.field(factory=clock.monotonic_ms, init=False)
 
     @property
     def resyncs(self) -> int:
@@ -33,7 +33,7 @@ class Heads:
         """The number of commands applied, excluding heartbeats."""
         return sum(source.changes for source in self.sources)
 
-    async def read(self) -> int | None:
+    async def poll(self) -> int | None:
         """Poll the offsets. Return the largest lag in bytes, or None if a source did not respond.
 
         Raises:
@@ -42,11 +42,11 @@ class Heads:
         try:
             for source in self.sources:
                 self._offsets[source.address] = await self._offset(source)
-            self._read_ms = clock.monotonic_ms()
+            self._polled_ms = clock.monotonic_ms()
         except ClusterError:
             # A network failure also breaks this connection. Tolerate it for as long as the replication link
             # retries.
-            if clock.monotonic_ms() - self._read_ms > SILENCE_MAX_S * 1_000:
+            if clock.monotonic_ms() - self._polled_ms > READ_TIMEOUT_S * 1_000:
                 raise
             return None
         return self.lag_bytes
@@ -58,7 +58,7 @@ class Heads:
             max(self._offsets.get(source.address, 0) - source.applied_offset, 0) for source in self.sources
         )
 
-    async def reach(self) -> None:
+    async def catch_up(self) -> None:
         """Wait until the target has everything that the sources have now. Raises ClusterError."""
         for source in self.sources:
             await source.wait_applied(await self._offset(source))

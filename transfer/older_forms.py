@@ -12,11 +12,11 @@ from pycluster.node._engine import Engine
 from pycluster.runtime import clock
 
 HOST = "127.0.0.1"
-LOOK_S = 0.1
+POLL_INTERVAL_S = 0.1
 TURN_BUDGET_US = 10_000
 
 
-class OlderForms:
+class LegacyReencoder:
     """A blocking context manager that re-encodes DUMP payloads.
 
     It runs an embedded engine in a thread, because the engine reads all encodings and writes the oldest. The
@@ -27,7 +27,7 @@ class OlderForms:
         password = clock.new_secret()
         self._engine = Engine(config={"requirepass": password, "save": ""})
         port = self._engine.listen(HOST, 0)
-        self._is_over = threading.Event()
+        self._stop = threading.Event()
         self._thread = threading.Thread(target=self._serve)
         self._thread.start()
         self._client = Cluster[bytes](HOST, port, password=password)
@@ -35,28 +35,28 @@ class OlderForms:
 
     def __exit__(self, *exc_info: object) -> None:
         self._client.close()
-        self._is_over.set()
+        self._stop.set()
         self._thread.join()
 
-    def rewritten(self, payloads: Sequence[bytes]) -> list[bytes]:
+    def reencode(self, payloads: Sequence[bytes]) -> list[bytes]:
         """Return the payloads in their oldest encoding. Unrecognized payloads are unchanged. Raises
         ClusterError.
         """
         names = [b"%d" % index for index in range(len(payloads))]
-        restoring, dumping = (self._client.pipeline(raise_on_error=False) for _ in range(2))
+        restore_pipeline, dump_pipeline = (self._client.pipeline(raise_on_error=False) for _ in range(2))
         for name, payload in zip(names, payloads, strict=True):
-            restoring.run(Request((b"RESTORE", name, b"0", payload), name, Access.WRITE))
-            dumping.run(Request((b"DUMP", name), name, Access.READ))
-        restoring.execute()
-        found = dumping.execute()
+            restore_pipeline.run(Request((b"RESTORE", name, b"0", payload), name, Access.WRITE))
+            dump_pipeline.run(Request((b"DUMP", name), name, Access.READ))
+        restore_pipeline.execute()
+        replies = dump_pipeline.execute()
         self._client.execute("FLUSHALL", node=self._client.primaries[0])
         return [
             reply if isinstance(reply, bytes) else payload
-            for reply, payload in zip(found, payloads, strict=True)
+            for reply, payload in zip(replies, payloads, strict=True)
         ]
 
     def _serve(self) -> None:
-        while not self._is_over.is_set():
-            if select.select([self._engine], [], [], LOOK_S)[0]:
+        while not self._stop.is_set():
+            if select.select([self._engine], [], [], POLL_INTERVAL_S)[0]:
                 self._engine.turn(budget_us=TURN_BUDGET_US)
         self._engine.close()

@@ -7,10 +7,10 @@ import click
 from pycluster.supervisor.errors import InputError
 
 _URL = re.compile(r"rediss?://")
-_PLACES = frozenset({"--from", "--to", "--dir", "--plain-port"})
+_ENDPOINT_OPTIONS = frozenset({"--from", "--to", "--dir", "--plain-port"})
 
 
-class OnePlaceCommand(click.Command):
+class SingleEndpointCommand(click.Command):
     """A command that rejects a repeated source or target option, where click would silently use the last."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -21,14 +21,14 @@ class OnePlaceCommand(click.Command):
                 # Click would print the argument, which may contain a password.
                 raise click.UsageError("Got an unexpected extra argument, which is a URL")
             for option in given:
-                if (names := _PLACES.intersection(option.opts)) and given.count(option) > 1:
+                if (names := _ENDPOINT_OPTIONS.intersection(option.opts)) and given.count(option) > 1:
                     raise click.UsageError(
                         f"{min(names)} can only be given once: run {self.name} separately for each value"
                     )
         return super().parse_args(ctx, args)
 
 
-def refuse_url(path: str, option: str) -> None:
+def reject_url(path: str, option: str) -> None:
     """Raise `InputError` if a path is a URL, whose password would end up in file names and messages."""
     if _URL.match(path):
         raise InputError(f"the first argument is the backup's path: pass the server's URL with {option}")

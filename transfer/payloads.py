@@ -11,25 +11,28 @@ from functools import cache
 
 _VERSION = slice(-10, -8)
 _CHECKSUM = slice(-8, None)
-_LAST_TYPES = {15: 9, 19: 10, 21: 11}
+_VERSION_BY_MAX_TYPE = {15: 9, 19: 10, 21: 11}
 """Maps the highest type ID of each RDB version (streams, listpacks, listpack sets) to that version. Higher
 type IDs are vendor-specific.
 """
 _POLYNOMIAL = 0x95AC9329AC4BC9B5
 
 
-def for_old_servers(payload: bytes) -> bytes:
+def lower_rdb_version(payload: bytes) -> bytes:
     """Return the payload with the oldest RDB version that supports its type. Copies the data once if it
     changes.
     """
     version = int.from_bytes(payload[_VERSION], "little")
-    first = next((first for last, first in _LAST_TYPES.items() if payload[0] <= last), version)
-    if first >= version:
+    min_version = next(
+        (min_version for max_type, min_version in _VERSION_BY_MAX_TYPE.items() if payload[0] <= max_type),
+        version,
+    )
+    if min_version >= version:
         return payload
     # CRC-64 with a zero initial value is linear, so XOR in the CRC of the version difference instead of
     # rehashing.
-    checksum = int.from_bytes(payload[_CHECKSUM], "little") ^ _checksum(version ^ first)
-    return payload[: _VERSION.start] + first.to_bytes(2, "little") + checksum.to_bytes(8, "little")
+    checksum = int.from_bytes(payload[_CHECKSUM], "little") ^ _checksum(version ^ min_version)
+    return payload[: _VERSION.start] + min_version.to_bytes(2, "little") + checksum.to_bytes(8, "little")
 
 
 @cache

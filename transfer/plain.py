@@ -16,12 +16,12 @@ from pycluster.client.options import ClientOptions
 from pycluster.runtime.member_login import INTERNAL_USER
 from pycluster.supervisor.links.probe import Target, execute
 from pycluster.supervisor.report.node_replies import info_fields
-from pycluster.transfer.errors import ProofError, SourceError, TargetError, TransferError
+from pycluster.transfer.errors import SourceError, TargetError, TransferError, VerificationError
 from pycluster.transfer.freshness import Position, Verifier, verify
 
-LOOK_S = 0.05
+POLL_INTERVAL_S = 0.05
 TIMEOUT_S = 5.0
-LINK_LOST_S = 30.0
+LINK_DOWN_TIMEOUT_S = 30.0
 """The import fails if the replication link stays down for this long."""
 
 
@@ -37,7 +37,7 @@ class Server:
     login: tuple[str, ...] = attrs.field(default=(), repr=False)
     secret: str = attrs.field(default="", repr=False)
 
-    def ask(self, *commands: tuple[str, ...]) -> list[object]:
+    def call(self, *commands: tuple[str, ...]) -> list[object]:
         """Send commands and return their replies. Raises TransferError on an error reply or a connection
         failure.
         """
@@ -63,7 +63,7 @@ class Server:
 
     def info(self) -> dict[str, str]:
         """Return the fields of INFO."""
-        [text] = self.ask(("INFO",))
+        [text] = self.call(("INFO",))
         return info_fields(str(text))
 
 
@@ -78,118 +78,124 @@ class PlainPlan:
     """Blocks until the user stops following. None without ``--follow``."""
 
 
-def take_over(source: Server, target: Server, plan: PlainPlan, say: Callable[[str], None]) -> dict[int, int]:
+def import_into_plain_port(
+    source: Server, target: Server, plan: PlainPlan, report: Callable[[str], None]
+) -> dict[int, int]:
     """Import all data, and return the key count of each database.
 
     Raises:
         TransferError: the import is not possible or failed. The source is unchanged.
     """
-    primary_node = _survey(source, target, replace=plan.replace)
-    with _following(source, primary_node):
-        _wait_until_linked(primary_node, say)
+    primary_node = _preflight(source, target, replace=plan.replace)
+    with _replicating(source, primary_node):
+        _wait_for_sync(primary_node, report)
         if plan.follow is not None:
-            say("the cluster is replicating from the source; press Ctrl-C to cut over")
+            report("the cluster is replicating from the source; press Ctrl-C to cut over")
             plan.follow()
-        say(f"pausing writes on the source for at most {plan.pause_ms / 1_000:g} s")
+        report(f"pausing writes on the source for at most {plan.pause_ms / 1_000:g} s")
         pause_end_s = time.monotonic() + plan.pause_ms / 1_000
-        source.ask(("CLIENT", "PAUSE", str(plan.pause_ms), "WRITE"))
-        is_proven = False
+        source.call(("CLIENT", "PAUSE", str(plan.pause_ms), "WRITE"))
+        is_verified = False
         try:
-            keys = _prove(source, primary_node, plan.pause_ms)
-            copied = Position.of(primary_node.info())
-            source.verify(lambda verifier, address: verifier.check_copy(address, copied))
-            primary_node.ask(("REPLICAOF", "NO", "ONE"))
+            keys = _verify_caught_up(source, primary_node, plan.pause_ms)
+            copied = Position.from_info(primary_node.info())
+            source.verify(lambda verifier, address: verifier.check_copied_position(address, copied))
+            primary_node.call(("REPLICAOF", "NO", "ONE"))
             primary_node.verify(Verifier.check_primary)
             if time.monotonic() >= pause_end_s:
-                raise ProofError(
+                raise VerificationError(
                     "verification took longer than the write pause: try again with a longer --pause"
                 )
-            is_proven = True
+            is_verified = True
         finally:
-            if not (plan.cut_over and is_proven):
-                source.ask(("CLIENT", "UNPAUSE"))
+            if not (plan.cut_over and is_verified):
+                source.call(("CLIENT", "UNPAUSE"))
     return keys
 
 
-def _survey(source: Server, target: Server, *, replace: bool) -> Server:
+def _preflight(source: Server, target: Server, *, replace: bool) -> Server:
     """Run the preflight checks. Return the plain port's primary, addressed by its own node port."""
-    there, here = source.info(), target.info()
-    if there.get("cluster_enabled") == "1":
+    source_info, target_info = source.info(), target.info()
+    if source_info.get("cluster_enabled") == "1":
         raise SourceError("the source is a cluster: omit --plain-port to import it into the cluster's slots")
-    if there.get("role") == "slave":
-        primary = f"{there.get('master_host')}:{there.get('master_port')}"
+    if source_info.get("role") == "slave":
+        primary = f"{source_info.get('master_host')}:{source_info.get('master_port')}"
         raise SourceError(f"the source is a replica: import from its primary, {primary}")
-    if there.get("run_id") == here.get("run_id"):
+    if source_info.get("run_id") == target_info.get("run_id"):
         raise TargetError("source and target are the same server")
-    if (keys := sum(_keys(here).values())) and not replace:
+    if (keys := sum(_keys_by_database(target_info).values())) and not replace:
         raise TargetError(
             f"port {target.port} already has data (keys: {keys}): use --replace to replace it with "
             "the source's data"
         )
     source.verify(Verifier.check_primary)
-    primary_node = attrs.evolve(target, port=int(here["tcp_port"]))
+    primary_node = attrs.evolve(target, port=int(target_info["tcp_port"]))
     primary_node.verify(Verifier.check_quorum)
     return primary_node
 
 
 @contextmanager
-def _following(source: Server, primary_node: Server) -> Iterator[None]:
+def _replicating(source: Server, primary_node: Server) -> Iterator[None]:
     """Make `primary_node` replicate from the source inside this block, and always promote it again on exit."""
     names = ("primaryuser", "primaryauth")
     before = [_setting(primary_node, name) for name in names]
     login = ("", *source.login)[-2:] if source.login else ("", "")
-    primary_node.ask(*_set(zip(names, login, strict=True)))
+    primary_node.call(*_config_set_commands(zip(names, login, strict=True)))
     try:
-        primary_node.ask(("REPLICAOF", source.host, str(source.port)))
+        primary_node.call(("REPLICAOF", source.host, str(source.port)))
         yield
     finally:
-        primary_node.ask(("REPLICAOF", "NO", "ONE"), *_set(zip(names, before, strict=True)))
+        primary_node.call(("REPLICAOF", "NO", "ONE"), *_config_set_commands(zip(names, before, strict=True)))
 
 
-def _set(settings: Iterable[tuple[str, str]]) -> list[tuple[str, ...]]:
+def _config_set_commands(settings: Iterable[tuple[str, str]]) -> list[tuple[str, ...]]:
     return [("CONFIG", "SET", name, value) for name, value in settings]
 
 
 def _setting(server: Server, name: str) -> str:
-    [reply] = server.ask(("CONFIG", "GET", name))
+    [reply] = server.call(("CONFIG", "GET", name))
     return str(reply[1]) if isinstance(reply, list) and len(reply) > 1 else ""
 
 
-def _wait_until_linked(primary_node: Server, say: Callable[[str], None]) -> None:
+def _wait_for_sync(primary_node: Server, report: Callable[[str], None]) -> None:
     """Wait until the full sync is complete and the replication link is up."""
-    lost_s, said = time.monotonic(), False
+    lost_s, reported = time.monotonic(), False
     while (state := primary_node.info()).get("master_link_status") != "up":
         if state.get("role") != "slave":
             raise TargetError("the plain port failed over to another node: run the import again")
         if state.get("master_sync_in_progress") == "1":
             lost_s = time.monotonic()
-            if not said:
-                say("copying all data")
-                said = True
-        elif time.monotonic() - lost_s > LINK_LOST_S:
+            if not reported:
+                report("copying all data")
+                reported = True
+        elif time.monotonic() - lost_s > LINK_DOWN_TIMEOUT_S:
             raise SourceError(f"cannot replicate from the source: see the log of node {primary_node.port}")
-        time.sleep(LOOK_S)
+        time.sleep(POLL_INTERVAL_S)
 
 
-def _prove(source: Server, primary_node: Server, pause_ms: int) -> dict[int, int]:
+def _verify_caught_up(source: Server, primary_node: Server, pause_ms: int) -> dict[int, int]:
     """Wait until `primary_node` has caught up with the source, then compare the key counts."""
-    end_s = time.monotonic() + pause_ms / 1_000
-    while time.monotonic() < end_s:
-        there, here = source.info(), primary_node.info()
-        if here.get("master_link_status") != "up":
-            raise ProofError("the replication link to the source was lost during the write pause: try again")
-        if int(here["slave_repl_offset"]) >= int(there["master_repl_offset"]):
-            if _keys(there) != _keys(here):
-                raise ProofError(
-                    f"key counts by database differ: the source has {_keys(there)}, the cluster has "
-                    f"{_keys(here)}"
+    deadline_s = time.monotonic() + pause_ms / 1_000
+    while time.monotonic() < deadline_s:
+        source_info, target_info = source.info(), primary_node.info()
+        if target_info.get("master_link_status") != "up":
+            raise VerificationError(
+                "the replication link to the source was lost during the write pause: try again"
+            )
+        if int(target_info["slave_repl_offset"]) >= int(source_info["master_repl_offset"]):
+            if _keys_by_database(source_info) != _keys_by_database(target_info):
+                raise VerificationError(
+                    f"key counts by database differ: the source has {_keys_by_database(source_info)}, the cluster has "
+                    f"{_keys_by_database(target_info)}"
                 )
-            return _keys(here)
-        time.sleep(LOOK_S)
-    raise ProofError("the cluster did not catch up during the write pause: try again with a longer --pause")
+            return _keys_by_database(target_info)
+        time.sleep(POLL_INTERVAL_S)
+    raise VerificationError(
+        "the cluster did not catch up during the write pause: try again with a longer --pause"
+    )
 
 
-def _keys(info: dict[str, str]) -> dict[int, int]:
+def _keys_by_database(info: dict[str, str]) -> dict[int, int]:
     return {
         int(name[2:]): int(text.partition(",")[0].removeprefix("keys="))
         for name, text in info.items()

@@ -13,7 +13,7 @@ LINE_INTERVAL_MS = 5_000
 
 
 @attrs.frozen(kw_only=True)
-class State:
+class ProgressState:
     """The progress of an import.
 
     Attributes:
@@ -40,21 +40,21 @@ class Progress(ABC):
     """The base class for progress displays. Create one with :func:`make_progress`."""
 
     def __init__(self) -> None:
-        self._rate = Rate()
+        self._rate = RateMeter()
 
-    def show(self, state: State) -> None:
+    def show(self, state: ProgressState) -> None:
         """Update the display. Called a few times per second."""
         self._draw(state, self._rate.update(state.bytes_copied, now_ms=clock.monotonic_ms()))
 
     @abstractmethod
-    def say(self, text: str) -> None:
+    def report(self, text: str) -> None:
         """Print a status message."""
 
     def close(self) -> None:  # noqa: B027 - only a bar has something to let go of
         """Restore the terminal. Idempotent."""
 
     @abstractmethod
-    def _draw(self, state: State, bytes_per_s: float) -> None: ...
+    def _draw(self, state: ProgressState, bytes_per_s: float) -> None: ...
 
 
 class PlainProgress(Progress):
@@ -62,16 +62,16 @@ class PlainProgress(Progress):
 
     def __init__(self) -> None:
         super().__init__()
-        self._said_ms = clock.monotonic_ms()
+        self._last_line_ms = clock.monotonic_ms()
 
-    def say(self, text: str) -> None:
+    def report(self, text: str) -> None:
         print(text, flush=True)
 
-    def _draw(self, state: State, bytes_per_s: float) -> None:
+    def _draw(self, state: ProgressState, bytes_per_s: float) -> None:
         now_ms = clock.monotonic_ms()
-        if now_ms - self._said_ms >= LINE_INTERVAL_MS:
-            self._said_ms = now_ms
-            self.say(describe(state, bytes_per_s))
+        if now_ms - self._last_line_ms >= LINE_INTERVAL_MS:
+            self._last_line_ms = now_ms
+            self.report(format_progress(state, bytes_per_s))
 
 
 class BarProgress(Progress):
@@ -96,20 +96,20 @@ class BarProgress(Progress):
         self._task = self._bar.add_task("copying", total=None, figures="")
         self._bar.start()
 
-    def say(self, text: str) -> None:
+    def report(self, text: str) -> None:
         self._bar.console.print(text, highlight=False)
 
     def close(self) -> None:
         self._bar.stop()
 
-    def _draw(self, state: State, bytes_per_s: float) -> None:
+    def _draw(self, state: ProgressState, bytes_per_s: float) -> None:
         # Keys are created and deleted during the copy, so the count may exceed the initial total.
         total = max(state.keys_total, state.keys) if state.copying else state.keys
         fields: dict[str, Any] = {
             "description": "copying" if state.copying else "following",
             "completed": state.keys,
             "total": max(total, 1),
-            "figures": describe(state, bytes_per_s),
+            "figures": format_progress(state, bytes_per_s),
         }
         self._bar.update(self._task, **fields)
         self._bar.refresh()
@@ -120,32 +120,32 @@ def make_progress() -> Progress:
     return BarProgress() if sys.stdout.isatty() else PlainProgress()
 
 
-def describe(state: State, bytes_per_s: float) -> str:
+def format_progress(state: ProgressState, bytes_per_s: float) -> str:
     """Format the progress as one line."""
     dirty = f", {pluralize(state.dirty_keys, 'key')} copied again" if state.dirty_keys else ""
     if state.copying:
-        return f"{state.keys} of {pluralize(state.keys_total, 'key')}, {_shown_rate(bytes_per_s)}{dirty}"
+        return f"{state.keys} of {pluralize(state.keys_total, 'key')}, {_format_rate(bytes_per_s)}{dirty}"
     behind = f"{pluralize(state.commands, 'change')}, {pluralize(state.lag_bytes, 'byte')} behind"
     return f"{pluralize(state.keys, 'key')}, {state.compared} compared, {behind}{dirty}"
 
 
-def _shown_rate(bytes_per_s: float) -> str:
+def _format_rate(bytes_per_s: float) -> str:
     """Format a rate in MB/s or kB/s. Compressed small values can make it too low to show in MB/s."""
     return f"{bytes_per_s / 1e6:.1f} MB/s" if bytes_per_s >= 1e6 else f"{bytes_per_s / 1e3:.0f} kB/s"
 
 
-class Rate:
+class RateMeter:
     """Measures bytes per second over a sliding window."""
 
     WINDOW_MS = 3_000
 
     def __init__(self) -> None:
-        self._looks: list[tuple[int, int]] = []
+        self._samples: list[tuple[int, int]] = []
 
     def update(self, count: int, *, now_ms: int) -> float:
         """Record the running total and return the current rate, which is 0 for the first sample."""
         # Always keep the latest sample, however old, because updates can be delayed beyond the window.
-        recent = [look for look in self._looks if now_ms - look[0] <= self.WINDOW_MS]
-        self._looks = [*(recent or self._looks[-1:]), (now_ms, count)]
-        first_ms, first = self._looks[0]
+        recent = [sample for sample in self._samples if now_ms - sample[0] <= self.WINDOW_MS]
+        self._samples = [*(recent or self._samples[-1:]), (now_ms, count)]
+        first_ms, first = self._samples[0]
         return (count - first) * 1_000 / (now_ms - first_ms) if now_ms > first_ms else 0.0

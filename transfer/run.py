@@ -9,24 +9,29 @@ import trio
 from pycluster.client import AsyncCluster, ClusterError
 from pycluster.node._engine import Engine
 from pycluster.runtime import clock
-from pycluster.transfer.changes import Changes
-from pycluster.transfer.comparison import CHANGES_LARGE, Comparison, Proof
-from pycluster.transfer.errors import ProofError, SourceError
+from pycluster.transfer.changes import ChangeTracker
+from pycluster.transfer.comparison import CHANGES_LARGE, Comparison, VerificationResult
+from pycluster.transfer.errors import SourceError, VerificationError
 from pycluster.transfer.freshness import Verifier, verify, verify_primaries
 from pycluster.transfer.functions import copy_functions
-from pycluster.transfer.heads import Heads
-from pycluster.transfer.progress import Progress, State
+from pycluster.transfer.heads import LagTracker
+from pycluster.transfer.progress import Progress, ProgressState
 from pycluster.transfer.sink import Sink
 from pycluster.transfer.source import Batch, Source
-from pycluster.transfer.survey import Survey, check_evictions, check_followed, survey
+from pycluster.transfer.survey import (
+    PreflightResult,
+    check_all_primaries_replicated,
+    check_evictions,
+    run_preflight,
+)
 from pycluster.transfer.translation.stream import StreamCommand
 from pycluster.transfer.translation.translate import Translator
-from pycluster.transfer.translation.vocabulary import Vocabulary
+from pycluster.transfer.translation.vocabulary import CommandCatalog
 
 LAG_BYTES_SMALL = 256 * 1024
 """Comparison starts once no source is further ahead than this, which takes a few milliseconds to apply."""
-LOOK_INTERVAL_S = 0.25
-PAUSE_SHARE_TO_CATCH_UP = 0.5
+POLL_INTERVAL_S = 0.25
+CATCH_UP_PAUSE_FRACTION = 0.5
 """The fraction of the write pause in which the target must catch up. The rest is for verification."""
 
 
@@ -59,7 +64,7 @@ class Import:
         source, target: Connected clients for both sides.
         plan: The options.
         progress: The progress display.
-        end_wanted: Set when the user wants to stop following.
+        stop_requested: Set when the user wants to stop following.
     """
 
     def __init__(
@@ -68,191 +73,201 @@ class Import:
         target: AsyncCluster[bytes],
         plan: ImportPlan,
         progress: Progress,
-        end_wanted: trio.Event,
+        stop_requested: trio.Event,
     ) -> None:
         self._source = source
         self._target = target
         self._plan = plan
         self._progress = progress
-        self._end_wanted = end_wanted
-        self._vocabulary = Vocabulary(source)
-        self._sink = Sink(target, self._vocabulary)
-        self._changes = Changes()
+        self._stop_requested = stop_requested
+        self._catalog = CommandCatalog(source)
+        self._sink = Sink(target, self._catalog)
+        self._changes = ChangeTracker()
 
-    async def run(self) -> Proof:
+    async def run(self) -> VerificationResult:
         """Run the import and return the verification result.
 
         Raises:
             TransferError: the import is not possible or failed. Keys already copied remain in the cluster.
             ClusterError: the source is not responding.
         """
-        found = await survey(self._source, self._target, replace=self._plan.replace)
+        preflight = await run_preflight(self._source, self._target, replace=self._plan.replace)
         table = await self._sink.command_table()
         plan, engine = self._plan, None
         if plan.tls:
             engine = Engine()
             engine.config_set({**plan.tls, "tls-replication": "yes"})
         sources = [
-            Source(address, plan.user, plan.password, engine, say=self._progress.say)
-            for address in found.primaries
+            Source(address, plan.user, plan.password, engine, report=self._progress.report)
+            for address in preflight.primaries
         ]
-        heads = Heads(self._source, sources)
+        lag = LagTracker(self._source, sources)
         comparison = Comparison(
-            self._source, self._target, self._changes, heads.reach, target_was_empty=not found.target_keys
+            self._source,
+            self._target,
+            self._changes,
+            lag.catch_up,
+            target_was_empty=not preflight.target_keys,
         )
         async with trio.open_nursery() as tasks:
             for source in sources:
-                translator = Translator(table, self._vocabulary, self._changes, may_flush=len(sources) == 1)
-                tasks.start_soon(source.run, partial(self._take, translator))
-            tasks.start_soon(self._show, heads, comparison, found)
-            await self._prepare(heads, comparison, found)
+                translator = Translator(table, self._catalog, self._changes, may_flush=len(sources) == 1)
+                tasks.start_soon(source.run, partial(self._apply_batch, translator))
+            tasks.start_soon(self._show_progress, lag, comparison, preflight)
+            await self._sync_and_compare(lag, comparison, preflight)
             if self._plan.follow:
-                self._progress.say("the cluster is replicating from the source; press Ctrl-C to cut over")
-                await self._follow(heads, comparison, found)
-            while (proof := await self._cut_over(heads, comparison, found)) is None:
-                self._progress.say(
+                self._progress.report("the cluster is replicating from the source; press Ctrl-C to cut over")
+                await self._follow(lag, comparison, preflight)
+            while (result := await self._cut_over(lag, comparison, preflight)) is None:
+                self._progress.report(
                     "deletions may have been missed during the write pause: writes have resumed, retrying"
                 )
-                await self._prepare(heads, comparison, found)
-            await check_evictions(self._target, found)
+                await self._sync_and_compare(lag, comparison, preflight)
+            await check_evictions(self._target, preflight)
             tasks.cancel_scope.cancel()
-        return proof
+        return result
 
-    async def _take(self, translator: Translator, batch: Batch) -> None:
-        await self._vocabulary.learn(item.args for item in batch.items if isinstance(item, StreamCommand))
+    async def _apply_batch(self, translator: Translator, batch: Batch) -> None:
+        await self._catalog.prefetch(item.args for item in batch.items if isinstance(item, StreamCommand))
         actions = [action for item in batch.items for action in translator.translate(item)]
-        await self._sink.carry_out(actions, translator)
+        await self._sink.apply(actions, translator)
 
-    async def _prepare(self, heads: Heads, comparison: Comparison, found: Survey) -> None:
+    async def _sync_and_compare(
+        self, lag: LagTracker, comparison: Comparison, preflight: PreflightResult
+    ) -> None:
         """Wait until the target has nearly caught up and its data has been verified."""
         while True:
-            for source in heads.sources:
+            for source in lag.sources:
                 await source.wait_snapshot_applied()
-            await self._wait_near(heads)
-            await check_evictions(self._target, found)
-            gaps = self._gaps(heads)
+            await self._wait_for_low_lag(lag)
+            await check_evictions(self._target, preflight)
+            gaps = self._gaps(lag)
             if comparison.is_due(gaps):
-                if gaps and found.target_keys:
+                if gaps and preflight.target_keys:
                     raise SourceError(
                         "deletions on the source were missed, because a replication link was down "
                         "for too long or slots were flushed, and the deleted keys cannot be "
                         "distinguished from the cluster's existing keys: run the import again"
                     )
                 await comparison.compare_all(gaps)
-            await comparison.settle()
-            await self._wait_near(heads)
-            if gaps == self._gaps(heads):
+            await comparison.converge()
+            await self._wait_for_low_lag(lag)
+            if gaps == self._gaps(lag):
                 return
 
-    def _gaps(self, heads: Heads) -> int:
+    def _gaps(self, lag: LagTracker) -> int:
         """Return how many times the source may have deleted keys without the stream naming them."""
-        return heads.resyncs + self._changes.slots_emptied
+        return lag.resyncs + self._changes.slot_flushes
 
-    async def _wait_near(self, heads: Heads) -> None:
+    async def _wait_for_low_lag(self, lag: LagTracker) -> None:
         """Wait until the replication lag is at most `LAG_BYTES_SMALL`."""
         while True:
-            lag_bytes = await heads.read()
+            lag_bytes = await lag.poll()
             if lag_bytes is not None and lag_bytes <= LAG_BYTES_SMALL:
                 return
             # Only the source knows its current offset, so it has to be polled.
-            await trio.sleep(LOOK_INTERVAL_S)
+            await trio.sleep(POLL_INTERVAL_S)
 
-    async def _follow(self, heads: Heads, comparison: Comparison, found: Survey) -> None:
+    async def _follow(self, lag: LagTracker, comparison: Comparison, preflight: PreflightResult) -> None:
         """Keep replicating until the user requests the cutover."""
-        while not self._end_wanted.is_set():
-            with trio.move_on_after(LOOK_INTERVAL_S):
-                await self._end_wanted.wait()
-            if len(self._changes) > CHANGES_LARGE or comparison.is_due(self._gaps(heads)):
-                await self._prepare(heads, comparison, found)
+        while not self._stop_requested.is_set():
+            with trio.move_on_after(POLL_INTERVAL_S):
+                await self._stop_requested.wait()
+            if len(self._changes) > CHANGES_LARGE or comparison.is_due(self._gaps(lag)):
+                await self._sync_and_compare(lag, comparison, preflight)
         # Compare everything again: other clients may have written to the target, or it may have lost keys.
-        comparison.forget()
-        await self._prepare(heads, comparison, found)
+        comparison.reset()
+        await self._sync_and_compare(lag, comparison, preflight)
 
-    async def _cut_over(self, heads: Heads, comparison: Comparison, found: Survey) -> Proof | None:
+    async def _cut_over(
+        self, lag: LagTracker, comparison: Comparison, preflight: PreflightResult
+    ) -> VerificationResult | None:
         """Pause writes on the source and verify that the target has everything. Unpause on failure.
 
         Returns None if deletions may have been missed since the last full comparison.
         """
         pause_s = self._plan.pause_ms / 1_000
         started_ms = clock.monotonic_ms()
-        self._progress.say(f"pausing writes on the source for at most {pause_s:g} s")
+        self._progress.report(f"pausing writes on the source for at most {pause_s:g} s")
         keep_paused = False
         try:
             with trio.fail_after(pause_s):
-                await self._pause(heads)
-                with trio.move_on_after(pause_s * PAUSE_SHARE_TO_CATCH_UP) as catching_up:
-                    await heads.reach()
+                await self._pause(lag)
+                with trio.move_on_after(pause_s * CATCH_UP_PAUSE_FRACTION) as catching_up:
+                    await lag.catch_up()
                 if catching_up.cancelled_caught:
-                    raise ProofError(
+                    raise VerificationError(
                         "the cluster did not catch up during the write pause: try again with a longer --pause"
                     )
-                if comparison.is_due(self._gaps(heads)):
+                if comparison.is_due(self._gaps(lag)):
                     return None
-                if found.has_slots:
-                    await check_followed(self._source, found.primaries)
-                changes = heads.changes
+                if preflight.has_slots:
+                    await check_all_primaries_replicated(self._source, preflight.primaries)
+                changes = lag.changes
                 if await copy_functions(self._source, self._target):
-                    self._progress.say("function libraries were copied")
-                proof = await comparison.finish()
+                    self._progress.report("function libraries were copied")
+                result = await comparison.finish()
                 # Some servers may have executed a write despite the pause.
-                await heads.reach()
-                if comparison.is_due(self._gaps(heads)):
+                await lag.catch_up()
+                if comparison.is_due(self._gaps(lag)):
                     return None
-                if heads.changes != changes:
-                    raise ProofError("the source accepted a write during the write pause: try again")
-                await trio.to_thread.run_sync(self._check_current, heads, abandon_on_cancel=True)
+                if lag.changes != changes:
+                    raise VerificationError("the source accepted a write during the write pause: try again")
+                await trio.to_thread.run_sync(self._check_current, lag, abandon_on_cancel=True)
             keep_paused = self._plan.cut_over
         except trio.TooSlowError as exc:
-            raise ProofError(
+            raise VerificationError(
                 "verification took longer than the write pause: try again with a longer --pause"
             ) from exc
         finally:
             if not keep_paused:
                 with trio.CancelScope(shield=True), trio.move_on_after(1):
-                    await self._on_all(heads, "CLIENT", "UNPAUSE")
+                    await self._execute_on_sources(lag, "CLIENT", "UNPAUSE")
         paused_ms = clock.monotonic_ms() - started_ms
-        for source in heads.sources:
-            self._progress.say(f"{source.address}: both are at offset {source.applied_offset}")
-        self._progress.say(f"verified {paused_ms} ms into the pause")
-        return proof
+        for source in lag.sources:
+            self._progress.report(f"{source.address}: both are at offset {source.applied_offset}")
+        self._progress.report(f"verified {paused_ms} ms into the pause")
+        return result
 
-    def _check_current(self, heads: Heads) -> None:
+    def _check_current(self, lag: LagTracker) -> None:
         """Check that the comparison ran between the current primaries of both sides. Blocking."""
 
         def check_sources(verifier: Verifier) -> None:
-            for source in heads.sources:
-                verifier.check_copy(source.address, source.applied_position)
+            for source in lag.sources:
+                verifier.check_copied_position(source.address, source.applied_position)
 
         verify(self._source.options, check_sources)
         verify_primaries(self._target.options, self._target.primaries)
 
-    async def _pause(self, heads: Heads) -> None:
+    async def _pause(self, lag: LagTracker) -> None:
         try:
-            await self._on_all(heads, "CLIENT", "PAUSE", self._plan.pause_ms, "WRITE")
+            await self._execute_on_sources(lag, "CLIENT", "PAUSE", self._plan.pause_ms, "WRITE")
         except ClusterError as exc:
             raise SourceError(f"cannot pause writes on the source: {exc}") from exc
 
-    async def _on_all(self, heads: Heads, *args: str | int) -> None:
-        for source in heads.sources:
+    async def _execute_on_sources(self, lag: LagTracker, *args: str | int) -> None:
+        for source in lag.sources:
             await self._source.execute(*args, node=source.address, repeatable=True)
 
-    async def _show(self, heads: Heads, comparison: Comparison, found: Survey) -> None:
+    async def _show_progress(
+        self, lag: LagTracker, comparison: Comparison, preflight: PreflightResult
+    ) -> None:
         while True:
-            if all(source.snapshot_applied for source in heads.sources):
-                await heads.read()
-            self._progress.show(self._state(heads, comparison, found))
-            await trio.sleep(LOOK_INTERVAL_S)
+            if all(source.snapshot_applied for source in lag.sources):
+                await lag.poll()
+            self._progress.show(self._state(lag, comparison, preflight))
+            await trio.sleep(POLL_INTERVAL_S)
 
-    def _state(self, heads: Heads, comparison: Comparison, found: Survey) -> State:
-        sources = heads.sources
+    def _state(self, lag: LagTracker, comparison: Comparison, preflight: PreflightResult) -> ProgressState:
+        sources = lag.sources
         copying = not all(source.snapshot_applied for source in sources)
-        return State(
+        return ProgressState(
             copying=copying,
             keys=sum(source.keys for source in sources),
-            keys_total=found.source_keys,
+            keys_total=preflight.source_keys,
             bytes_copied=sum(source.snapshot_bytes for source in sources),
             compared=comparison.keys_done,
             commands=sum(source.commands for source in sources),
-            lag_bytes=0 if copying else heads.lag_bytes,
+            lag_bytes=0 if copying else lag.lag_bytes,
             dirty_keys=len(self._changes.dirty),
         )

@@ -8,11 +8,11 @@ from pycluster.client.errors import OutOfMemoryError
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import pack
-from pycluster.transfer.copying import FULL
+from pycluster.transfer.copying import TARGET_FULL_MESSAGE
 from pycluster.transfer.errors import TargetError
 from pycluster.transfer.translation.commands import CommandTable
-from pycluster.transfer.translation.translate import Action, AskKeys, Flush, Send, Translator, Whole
-from pycluster.transfer.translation.vocabulary import Vocabulary, keys_in, unexplained
+from pycluster.transfer.translation.translate import Action, Flush, ResolveKeys, Send, Transaction, Translator
+from pycluster.transfer.translation.vocabulary import CommandCatalog, parse_getkeys_reply, unknown_keys_error
 
 BATCH_COMMANDS_MAX = 1_000
 BATCH_BYTES_MAX = 4 * 1024 * 1024
@@ -20,10 +20,10 @@ FAILED_BATCHES_MAX = 3
 """After this many consecutive batches fail entirely, the target is considered down and the import aborts."""
 TIMEOUT_S = 60.0
 # Error codes that a retry cannot fix.
-_HOPELESS = frozenset({"NOPERM", "NOAUTH", "WRONGPASS"})
+_FATAL_CODES = frozenset({"NOPERM", "NOAUTH", "WRONGPASS"})
 
 # Error codes that concern only one command: the target is healthy, and the command's keys are copied instead.
-_ABOUT_COMMANDS = frozenset({"ERR", "WRONGTYPE", "NOGROUP", "BUSYGROUP", "CROSSSLOT"})
+_COMMAND_ERROR_CODES = frozenset({"ERR", "WRONGTYPE", "NOGROUP", "BUSYGROUP", "CROSSSLOT"})
 
 
 class Sink:
@@ -31,27 +31,27 @@ class Sink:
 
     Args:
         cluster: The target.
-        vocabulary: The sources' command metadata.
+        catalog: The sources' command metadata.
     """
 
-    def __init__(self, cluster: AsyncCluster[bytes], vocabulary: Vocabulary) -> None:
+    def __init__(self, cluster: AsyncCluster[bytes], catalog: CommandCatalog) -> None:
         self._cluster = cluster
-        self._vocabulary = vocabulary
+        self._catalog = catalog
         self._failed_batches = 0
         self.commands = 0
         """The number of commands that succeeded."""
-        self.refused = 0
+        self.rejected = 0
         """The number of commands that failed. Their keys are copied again."""
-        self.first_refusal = ""
+        self.first_error = ""
 
     async def command_table(self) -> CommandTable:
         """Fetch the target's command table. Raises TargetError."""
         try:
-            return CommandTable.of(await self._cluster.execute("COMMAND"))
+            return CommandTable.from_reply(await self._cluster.execute("COMMAND"))
         except (ClusterError, ValueError) as exc:
             raise TargetError(f"cannot list the cluster's commands: {exc}") from exc
 
-    async def carry_out(self, actions: Sequence[Action], translator: Translator) -> None:
+    async def apply(self, actions: Sequence[Action], translator: Translator) -> None:
         """Apply actions, preserving their order per key. The keys of rejected commands become dirty.
 
         Raises:
@@ -59,10 +59,10 @@ class Sink:
             SourceError: too many keys are dirty, or a command's keys cannot be determined.
             ClusterError: the source is not responding.
         """
-        batch: list[Send | Whole] = []
+        batch: list[Send | Transaction] = []
         size = 0
         for action in actions:
-            if isinstance(action, Send | Whole):
+            if isinstance(action, Send | Transaction):
                 batch.append(action)
                 size += _size(action)
                 if len(batch) >= BATCH_COMMANDS_MAX or size >= BATCH_BYTES_MAX:
@@ -75,61 +75,63 @@ class Sink:
                 await self._flush()
             else:
                 # The batch was sent first because it may have dirtied a key that this action uses.
-                batch += await self._place(action, translator)
+                batch += await self._resolve_keys(action, translator)
         await self._send(batch, translator)
 
-    async def _place(self, action: AskKeys, translator: Translator) -> list[Send]:
-        if action.args is not None and (keys := await self._ask_keys(action.args)) is not None:
-            return [each for each in translator.place(action.args, keys) if isinstance(each, Send)]
-        keys = await self._vocabulary.keys(action.original)
+    async def _resolve_keys(self, action: ResolveKeys, translator: Translator) -> list[Send]:
+        if action.args is not None and (keys := await self._query_keys(action.args)) is not None:
+            return [each for each in translator.route(action.args, keys) if isinstance(each, Send)]
+        keys = await self._catalog.keys(action.original)
         if not keys:
-            raise unexplained(action.original)
+            raise unknown_keys_error(action.original)
         translator.changes.mark_dirty(keys)
         return []
 
-    async def _send(self, batch: Sequence[Send | Whole], translator: Translator) -> None:
+    async def _send(self, batch: Sequence[Send | Transaction], translator: Translator) -> None:
         if not batch:
             return
         pipeline = self._cluster.pipeline(raise_on_error=False)
         for send in batch:
-            if isinstance(send, Whole):
-                pipeline.run(_transaction(send))
+            if isinstance(send, Transaction):
+                pipeline.run(_transaction_request(send))
             else:
                 pipeline.queue(*send.args)
         results = await pipeline.execute(timeout_s=TIMEOUT_S)
-        failures = unheard = 0
+        failures = outage_errors = 0
         for send, result in zip(batch, results, strict=True):
-            if isinstance(send, Whole) and isinstance(result, list):
+            if isinstance(send, Transaction) and isinstance(result, list):
                 result = next((each for each in result if isinstance(each, Exception)), result)
             if isinstance(result, Exception):
                 failures += 1
-                unheard += not (isinstance(result, ResponseError) and result.code in _ABOUT_COMMANDS)
-                self._note(send, result)
+                outage_errors += not (
+                    isinstance(result, ResponseError) and result.code in _COMMAND_ERROR_CODES
+                )
+                self._record_error(send, result)
                 translator.changes.mark_dirty(send.keys)
         self.commands += len(batch) - failures
-        self.refused += failures
-        self._failed_batches = self._failed_batches + 1 if unheard == len(batch) else 0
+        self.rejected += failures
+        self._failed_batches = self._failed_batches + 1 if outage_errors == len(batch) else 0
         if self._failed_batches >= FAILED_BATCHES_MAX:
-            raise TargetError(f"the cluster is no longer accepting writes: {self.first_refusal}")
+            raise TargetError(f"the cluster is no longer accepting writes: {self.first_error}")
 
-    def _note(self, send: Send | Whole, error: Exception) -> None:
+    def _record_error(self, send: Send | Transaction, error: Exception) -> None:
         if isinstance(error, OutOfMemoryError):
-            raise TargetError(FULL) from error
-        if isinstance(error, ResponseError) and error.code in _HOPELESS:
-            raise TargetError(f"the cluster rejected key {_shown(send.keys[0])}: {error}") from error
-        if not self.first_refusal:
-            first = b"a transaction" if isinstance(send, Whole) else send.args[0]
+            raise TargetError(TARGET_FULL_MESSAGE) from error
+        if isinstance(error, ResponseError) and error.code in _FATAL_CODES:
+            raise TargetError(f"the cluster rejected key {_format_key(send.keys[0])}: {error}") from error
+        if not self.first_error:
+            first = b"a transaction" if isinstance(send, Transaction) else send.args[0]
             name = str(first, "ascii", "replace") if isinstance(first, bytes) else first
-            self.first_refusal = f"{name} on key {_shown(send.keys[0])}: {error}"
+            self.first_error = f"{name} on key {_format_key(send.keys[0])}: {error}"
 
-    async def _ask_keys(self, args: Sequence[bytes]) -> list[bytes] | None:
+    async def _query_keys(self, args: Sequence[bytes]) -> list[bytes] | None:
         """Return a command's keys according to the target, or None if the target does not know the
         command.
         """
         try:
-            return keys_in(await self._cluster.execute("COMMAND", "GETKEYS", *args))
+            return parse_getkeys_reply(await self._cluster.execute("COMMAND", "GETKEYS", *args))
         except ResponseError as exc:
-            return keys_in(exc)
+            return parse_getkeys_reply(exc)
         except ClusterError as exc:
             raise TargetError(f"the cluster is not responding: {exc}") from exc
 
@@ -143,16 +145,16 @@ class Sink:
                 raise TargetError(f"cannot flush the cluster: {reply}") from reply
 
 
-def _size(action: Send | Whole) -> int:
-    sends = action.sends if isinstance(action, Whole) else (action,)
+def _size(action: Send | Transaction) -> int:
+    sends = action.sends if isinstance(action, Transaction) else (action,)
     return sum(len(arg) for send in sends for arg in send.args if isinstance(arg, bytes))
 
 
-def _transaction(whole: Whole) -> Request[Any]:
+def _transaction_request(transaction: Transaction) -> Request[Any]:
     """Build one MULTI/EXEC request for a transaction. Errors of individual commands appear in the reply."""
-    before = (pack((b"MULTI",)), *(pack(tuple(send.args)) for send in whole.sends))
-    return Request((b"EXEC",), whole.keys[0], Access.WRITE, prelude=before)
+    before = (pack((b"MULTI",)), *(pack(tuple(send.args)) for send in transaction.sends))
+    return Request((b"EXEC",), transaction.keys[0], Access.WRITE, prelude=before)
 
 
-def _shown(key: bytes) -> str:
+def _format_key(key: bytes) -> str:
     return repr(key[:60])[1:]

@@ -19,13 +19,13 @@ from pycluster.transfer.freshness import Position
 from pycluster.transfer.translation.stream import KeyRecord, SourceStream, StreamCommand
 
 RECEIVE_BYTES = 256 * 1024
-BATCHES_AHEAD_MAX = 8
+QUEUED_BATCHES_MAX = 8
 """Backpressure: the number of batches that may be queued for the target. A few megabytes, except for large
 values.
 """
-SILENCE_MAX_S = 60
+READ_TIMEOUT_S = 60
 """The read timeout. A live source sends newlines while it creates the snapshot, and PING afterwards."""
-ITEMS_AT_ONCE = 1_000
+BATCH_ITEMS_MAX = 1_000
 """Queued batches are merged until they hold this many keys and commands."""
 ACK_INTERVAL_S = 1.0
 FAILURES_MAX = 8
@@ -48,7 +48,7 @@ class Batch:
     offset: int
     resyncs: int = 0
 
-    def followed_by(self, other: "Batch") -> "Batch":
+    def merged_with(self, other: "Batch") -> "Batch":
         """Merge this batch with the next one."""
         return attrs.evolve(other, items=[*self.items, *other.items])
 
@@ -67,7 +67,7 @@ class Source:
         changes: The stream commands applied, excluding heartbeats.
         resyncs: The number of full resyncs. After one, the target may still have keys that the source
             deleted.
-        say: Reports a lost link or skipped module data.
+        report: Reports a lost link or skipped module data.
         progressed: An event that is set and replaced whenever the progress changes.
     """
 
@@ -83,24 +83,24 @@ class Source:
     commands: int = 0
     changes: int = 0
     resyncs: int = 0
-    say: Callable[[str], None] = lambda _text: None
+    report: Callable[[str], None] = lambda _text: None
     _replication_id: str = NO_REPLICATION_ID
     progressed: trio.Event = attrs.field(factory=trio.Event)
 
-    async def run(self, take: Callable[[Batch], Awaitable[None]]) -> NoReturn:
-        """Replicate until cancelled, passing each batch to ``take``, which applies it to the target.
+    async def run(self, apply_batch: Callable[[Batch], Awaitable[None]]) -> NoReturn:
+        """Replicate until cancelled, passing each batch to ``apply_batch``, which applies it to the target.
 
         Raises:
             SourceError: the source refused replication, or the link could not be re-established.
         """
         connection, start = await self._connect()
-        sender, receiver = trio.open_memory_channel[Batch](BATCHES_AHEAD_MAX)
+        sender, receiver = trio.open_memory_channel[Batch](QUEUED_BATCHES_MAX)
         async with trio.open_nursery() as tasks:
             tasks.start_soon(self._read, connection, start, sender)
             async for first in receiver:
-                batch = _with_those_behind(first, receiver)
-                await take(batch)
-                self._note_applied(batch)
+                batch = _merge_queued(first, receiver)
+                await apply_batch(batch)
+                self._record_applied(batch)
         raise SourceError(f"the replication stream from {self._name} ended")
 
     @property
@@ -119,7 +119,7 @@ class Source:
         while self.applied_offset < offset and self.resyncs == resyncs:
             await self.progressed.wait()
 
-    def _note_applied(self, batch: Batch) -> None:
+    def _record_applied(self, batch: Batch) -> None:
         """Record that `batch` has been applied to the target."""
         if batch.resyncs == self.resyncs:
             self.applied_offset, self.snapshot_applied = batch.offset, batch.snapshot_done
@@ -128,9 +128,9 @@ class Source:
         self.snapshot_bytes += sum(len(record.key) + len(record.payload) for record in records)
         self.commands += len(batch.items) - len(records)
         self.changes += sum(_is_change(item) for item in batch.items)
-        self._note_progress()
+        self._notify_progress()
 
-    def _note_progress(self) -> None:
+    def _notify_progress(self) -> None:
         self.progressed.set()
         self.progressed = trio.Event()
 
@@ -140,18 +140,18 @@ class Source:
 
     async def _connect(self) -> tuple[LinkStream, SyncStart]:
         """Connect and request a partial resync if the snapshot was complete, otherwise a full sync."""
-        follows = self.stream is not None and self.stream.snapshot_done
-        introduction = ReplicaInfo(
+        can_resume = self.stream is not None and self.stream.snapshot_done
+        handshake = ReplicaInfo(
             user=self.user,
             password=self.password,
-            replication_id=self._replication_id if follows else NO_REPLICATION_ID,
-            offset=self.stream.offset if self.stream is not None and follows else -1,
+            replication_id=self._replication_id if can_resume else NO_REPLICATION_ID,
+            offset=self.stream.offset if self.stream is not None and can_resume else -1,
         )
         try:
             return await connect(
                 PrimaryAddress(*self.address),
-                introduction,
-                timeout_s=SILENCE_MAX_S,
+                handshake,
+                timeout_s=READ_TIMEOUT_S,
                 engine=self.engine,
             )
         except (HandshakeError, OSError, trio.BrokenResourceError, trio.TooSlowError) as exc:
@@ -164,7 +164,7 @@ class Source:
         failures = 0
         async with sender:
             while True:
-                stream = self._begin(start)
+                stream = self._start_stream(start)
                 offset = stream.offset
                 async with connection, trio.open_nursery() as tasks:
                     tasks.start_soon(self._acknowledge, connection)
@@ -173,24 +173,24 @@ class Source:
                 failures = (
                     0 if stream.snapshot_done and (start.full or stream.offset > offset) else failures + 1
                 )
-                self.say(f"lost the link to {self._name}: {reason}; reconnecting")
-                connection, start = await self._connect_again(reason, failures)
+                self.report(f"lost the link to {self._name}: {reason}; reconnecting")
+                connection, start = await self._reconnect(reason, failures)
 
-    def _begin(self, start: SyncStart) -> SourceStream:
+    def _start_stream(self, start: SyncStart) -> SourceStream:
         self._replication_id = start.replication_id
         if self.stream is not None and not start.full:
-            self.stream.go_on()
+            self.stream.resume()
             return self.stream
         if self.stream is not None:
             # Batches from the old link may still be queued. The resync count distinguishes them from the new
             # snapshot.
             self.resyncs += 1
             self.applied_offset, self.snapshot_applied, self.keys = -1, False, 0
-            self._note_progress()
+            self._notify_progress()
         self.stream = SourceStream(start)
         return self.stream
 
-    async def _connect_again(self, reason: str, failures: int) -> tuple[LinkStream, SyncStart]:
+    async def _reconnect(self, reason: str, failures: int) -> tuple[LinkStream, SyncStart]:
         delay_s = RETRY_FIRST_S
         hint = "if its replica output buffer overflowed, raise its client-output-buffer-limit replica"
         while failures < FAILURES_MAX:
@@ -217,13 +217,13 @@ class Source:
                 items = stream.feed(data)
                 if stream.snapshot_done and not was_done:
                     for warning in stream.warnings:
-                        self.say(f"warning: {self._name}: {warning}")
+                        self.report(f"warning: {self._name}: {warning}")
                 # Send even an empty batch: it carries the offset and marks the end of the snapshot.
                 if stream.snapshot_done or items:
                     done = stream.snapshot_done
                     await sender.send(Batch(items, done, stream.offset if done else -1, self.resyncs))
             try:
-                with trio.fail_after(SILENCE_MAX_S):
+                with trio.fail_after(READ_TIMEOUT_S):
                     data = bytes(await connection.receive_some(RECEIVE_BYTES))
             except (trio.BrokenResourceError, trio.TooSlowError) as exc:
                 return describe_error(exc)
@@ -234,13 +234,13 @@ class Source:
         """Periodically send a keepalive or, after the snapshot, REPLCONF ACK with the applied offset."""
         try:
             while True:
-                await connection.send_all(self._sign_of_life())
+                await connection.send_all(self._heartbeat())
                 await trio.sleep(ACK_INTERVAL_S)
         except trio.BrokenResourceError:
             # The reading task detects and reports the broken link.
             return
 
-    def _sign_of_life(self) -> bytes:
+    def _heartbeat(self) -> bytes:
         assert self.stream is not None
         if not self.stream.snapshot_done:
             return b"\n"
@@ -248,10 +248,10 @@ class Source:
         return b"*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$%d\r\n%s\r\n" % (len(offset), offset)
 
 
-def _with_those_behind(batch: Batch, receiver: trio.MemoryReceiveChannel[Batch]) -> Batch:
+def _merge_queued(batch: Batch, receiver: trio.MemoryReceiveChannel[Batch]) -> Batch:
     """Merge the batches that are already queued, to avoid one round trip per small batch."""
-    while len(batch.items) < ITEMS_AT_ONCE and receiver.statistics().current_buffer_used:
-        batch = batch.followed_by(receiver.receive_nowait())
+    while len(batch.items) < BATCH_ITEMS_MAX and receiver.statistics().current_buffer_used:
+        batch = batch.merged_with(receiver.receive_nowait())
     return batch
 
 

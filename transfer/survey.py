@@ -9,12 +9,12 @@ from pycluster.client import Address, AsyncCluster, ClusterError
 from pycluster.runtime.text import split_lines
 from pycluster.transfer.errors import SourceError, TargetError
 from pycluster.transfer.freshness import verify_primaries
-from pycluster.transfer.holding import CLOSE_THEM, Holding, slots_text
-from pycluster.transfer.translation.translate import not_database_0
+from pycluster.transfer.holding import OPEN_SLOTS_HINT, SlotOwnership, slots_text
+from pycluster.transfer.translation.translate import nonzero_database_message
 
 
 @attrs.frozen(kw_only=True)
-class Survey:
+class PreflightResult:
     """The preflight result: the source's primaries, both sides' key counts, and the target's eviction
     count.
     """
@@ -26,7 +26,9 @@ class Survey:
     target_evicted: int
 
 
-async def survey(source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, replace: bool) -> Survey:
+async def run_preflight(
+    source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, replace: bool
+) -> PreflightResult:
     """Check that the import is possible, and record the initial state of both sides.
 
     Args:
@@ -42,18 +44,18 @@ async def survey(source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, re
     run_ids: set[str | None] = set()
     has_slots = False
     for primary in primaries:
-        facts = await info(source, primary)
-        if facts.get("role") == "slave":
-            there = f"{facts.get('master_host')}:{facts.get('master_port')}"
-            raise SourceError(f"{primary} is a replica: import from its primary, {there}")
-        for name in facts:
+        fields = await info(source, primary)
+        if fields.get("role") == "slave":
+            upstream = f"{fields.get('master_host')}:{fields.get('master_port')}"
+            raise SourceError(f"{primary} is a replica: import from its primary, {upstream}")
+        for name in fields:
             if name.startswith("db") and name[2:].isdigit() and name != "db0":
-                raise SourceError(not_database_0(int(name[2:])))
-        run_ids.add(facts.get("run_id"))
-        has_slots = facts.get("cluster_enabled") == "1"
+                raise SourceError(nonzero_database_message(int(name[2:])))
+        run_ids.add(fields.get("run_id"))
+        has_slots = fields.get("cluster_enabled") == "1"
     await trio.to_thread.run_sync(verify_primaries, source.options, primaries, abandon_on_cancel=True)
     if has_slots:
-        await check_followed(source, primaries)
+        await check_all_primaries_replicated(source, primaries)
     source_keys = await count_keys(source)
     try:
         target_ids = {(await info(target, node)).get("run_id") for node in target.primaries}
@@ -68,7 +70,7 @@ async def survey(source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, re
             f"the cluster already has data (keys: {target_keys}): use --replace to import anyway "
             "and overwrite keys with the same name"
         )
-    return Survey(
+    return PreflightResult(
         primaries=primaries,
         has_slots=has_slots,
         source_keys=source_keys,
@@ -77,36 +79,36 @@ async def survey(source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, re
     )
 
 
-async def check_followed(source: AsyncCluster[bytes], primaries: Sequence[Address]) -> None:
+async def check_all_primaries_replicated(source: AsyncCluster[bytes], primaries: Sequence[Address]) -> None:
     """Check that no node other than `primaries` holds keys of the source. Raises SourceError or
     ClusterError.
     """
-    holdings = [
-        Holding.parse(await source.execute("CLUSTER", "NODES", node=each), each) for each in primaries
+    ownerships = [
+        SlotOwnership.parse(await source.execute("CLUSTER", "NODES", node=each), each) for each in primaries
     ]
-    followed = {holding.node_id for holding in holdings}
+    replicated_ids = {ownership.node_id for ownership in ownerships}
     owned = 0
-    for holding in holdings:
-        owned |= holding.slots
-    for holding in holdings:
-        for peer, slots in holding.leaving.items():
-            if peer.node_id not in followed:
+    for ownership in ownerships:
+        owned |= ownership.slots
+    for ownership in ownerships:
+        for peer, slots in ownership.migrating.items():
+            if peer.node_id not in replicated_ids:
                 raise SourceError(
                     f"keys of slots {slots_text(slots)} are migrating to {peer}, which is not being "
-                    f"imported because it had no slots: {CLOSE_THEM}; then run the import again"
+                    f"imported because it had no slots: {OPEN_SLOTS_HINT}; then run the import again"
                 )
-        for peer, slots in holding.elsewhere.items():
-            if peer.node_id not in followed and slots & ~owned:
+        for peer, slots in ownership.peer_slots.items():
+            if peer.node_id not in replicated_ids and slots & ~owned:
                 raise SourceError(
                     f"slots {slots_text(slots & ~owned)} have moved to {peer}, which is not being "
                     "imported: run the import again"
                 )
 
 
-async def check_evictions(target: AsyncCluster[bytes], found: Survey) -> None:
+async def check_evictions(target: AsyncCluster[bytes], preflight: PreflightResult) -> None:
     """Raise TargetError if the target has evicted keys since the preflight check."""
     try:
-        evicted = await _count_evicted(target) - found.target_evicted
+        evicted = await _count_evicted(target) - preflight.target_evicted
     except ClusterError as exc:
         raise TargetError(f"the cluster is not responding: {exc}") from exc
     if evicted > 0:

@@ -21,7 +21,7 @@ Command = tuple[str | int | bytes, ...]
 
 
 @attrs.frozen
-class Look:
+class ValueSample:
     """A sample of one key's value.
 
     Attributes:
@@ -36,16 +36,16 @@ class Look:
     size: Any = 0
     part: Any = None
 
-    def is_like(self, other: "Look") -> bool:
+    def matches(self, other: "ValueSample") -> bool:
         """Return whether the two samples are consistent with equal values."""
         if self.kind == other.kind:
-            expire = (self.ttl_ms < 0) == (other.ttl_ms < 0)
-            return expire and (self.size, self.part) == (other.size, other.part)
-        left = other if self.kind == "none" else self
-        return "none" in (self.kind, other.kind) and 0 <= left.ttl_ms <= EXPIRY_SLACK_MS
+            same_persistence = (self.ttl_ms < 0) == (other.ttl_ms < 0)
+            return same_persistence and (self.size, self.part) == (other.size, other.part)
+        existing = other if self.kind == "none" else self
+        return "none" in (self.kind, other.kind) and 0 <= existing.ttl_ms <= EXPIRY_SLACK_MS
 
 
-def _as_it_is(reply: Any) -> Any:
+def _identity(reply: Any) -> Any:
     return reply
 
 
@@ -66,7 +66,7 @@ def _members(reply: Any) -> Any:
 
 
 @attrs.frozen
-class _Reading:
+class _Sampler:
     """The commands that sample values of one type.
 
     Unordered collections are scanned on the first side. If the scan returns all elements, the other side is
@@ -74,84 +74,90 @@ class _Reading:
     scanned elements are looked up by name.
     """
 
-    size: str
-    first: Callable[[bytes], Command]
-    seen: Callable[[Any], Any] = _as_it_is
-    whole: str = ""
-    by_name: str = ""
+    length_command: str
+    sample_command: Callable[[bytes], Command]
+    normalize: Callable[[Any], Any] = _identity
+    read_all_command: str = ""
+    lookup_command: str = ""
 
-    def again(self, key: bytes, like: Look) -> Command:
-        """Return the command that samples the same elements as `like` on the other side."""
-        if not self.whole or not like.part:
-            return self.first(key)
-        return (self.whole, key) if like.size is None else (self.by_name, key, *like.part)
+    def matching_command(self, key: bytes, reference: ValueSample) -> Command:
+        """Return the command that samples the same elements as `reference` on the other side."""
+        if not self.read_all_command or not reference.part:
+            return self.sample_command(key)
+        return (
+            (self.read_all_command, key)
+            if reference.size is None
+            else (self.lookup_command, key, *reference.part)
+        )
 
 
-_READINGS = {
-    "string": _Reading("STRLEN", lambda key: ("GETRANGE", key, 0, STRING_BYTES_MAX)),
-    "list": _Reading("LLEN", lambda key: ("LRANGE", key, 0, ELEMENTS_MAX)),
-    "zset": _Reading("ZCARD", lambda key: ("ZRANGE", key, 0, ELEMENTS_MAX, "WITHSCORES"), _pairs),
-    "stream": _Reading("XLEN", lambda key: ("XRANGE", key, "-", "+", "COUNT", ELEMENTS_MAX)),
-    "hash": _Reading(
+_SAMPLERS = {
+    "string": _Sampler("STRLEN", lambda key: ("GETRANGE", key, 0, STRING_BYTES_MAX)),
+    "list": _Sampler("LLEN", lambda key: ("LRANGE", key, 0, ELEMENTS_MAX)),
+    "zset": _Sampler("ZCARD", lambda key: ("ZRANGE", key, 0, ELEMENTS_MAX, "WITHSCORES"), _pairs),
+    "stream": _Sampler("XLEN", lambda key: ("XRANGE", key, "-", "+", "COUNT", ELEMENTS_MAX)),
+    "hash": _Sampler(
         "HLEN", lambda key: ("HSCAN", key, 0, "COUNT", ELEMENTS_MAX), _fields, "HGETALL", "HMGET"
     ),
-    "set": _Reading(
+    "set": _Sampler(
         "SCARD", lambda key: ("SSCAN", key, 0, "COUNT", ELEMENTS_MAX), _members, "SMEMBERS", "SMISMEMBER"
     ),
 }
 # For unsupported types, only the type is compared.
-_OTHER = _Reading("", lambda key: ("TYPE", key))
+_TYPE_ONLY = _Sampler("", lambda key: ("TYPE", key))
 
 
-async def look(cluster: AsyncCluster[bytes], keys: Sequence[bytes]) -> list[Look]:
+async def sample_values(cluster: AsyncCluster[bytes], keys: Sequence[bytes]) -> list[ValueSample]:
     """Sample the values of `keys`. Raises ClusterError."""
-    kinds = [_text(kind) for kind in await ask(cluster, [("TYPE", key) for key in keys])]
-    return await _read(cluster, [(key, Look(kind)) for key, kind in zip(keys, kinds, strict=True)])
+    kinds = [_text(kind) for kind in await execute_pipeline(cluster, [("TYPE", key) for key in keys])]
+    return await _read(cluster, [(key, ValueSample(kind)) for key, kind in zip(keys, kinds, strict=True)])
 
 
-async def look_again(
-    cluster: AsyncCluster[bytes], keys: Sequence[bytes], others: Sequence[Look]
-) -> list[Look]:
-    """Sample the same elements that `others` sampled on the other side. Raises ClusterError."""
-    return await _read(cluster, list(zip(keys, others, strict=True)))
+async def sample_matching(
+    cluster: AsyncCluster[bytes], keys: Sequence[bytes], references: Sequence[ValueSample]
+) -> list[ValueSample]:
+    """Sample the same elements that `references` sampled on the other side. Raises ClusterError."""
+    return await _read(cluster, list(zip(keys, references, strict=True)))
 
 
-async def _read(cluster: AsyncCluster[bytes], wanted: Sequence[tuple[bytes, Look]]) -> list[Look]:
+async def _read(
+    cluster: AsyncCluster[bytes], requests: Sequence[tuple[bytes, ValueSample]]
+) -> list[ValueSample]:
     commands: list[Command] = []
-    for key, like in wanted:
-        reading = _READINGS.get(like.kind, _OTHER)
+    for key, reference in requests:
+        sampler = _SAMPLERS.get(reference.kind, _TYPE_ONLY)
         commands.append(("PTTL", key))
-        if reading.size and like.size is not None:
-            commands.append((reading.size, key))
-        commands.append(reading.again(key, like))
-    replies = iter(await ask(cluster, commands, raise_on_error=False))
-    return [_seen(like, replies) for _key, like in wanted]
+        if sampler.length_command and reference.size is not None:
+            commands.append((sampler.length_command, key))
+        commands.append(sampler.matching_command(key, reference))
+    replies = iter(await execute_pipeline(cluster, commands, raise_on_error=False))
+    return [_parse_sample(reference, replies) for _key, reference in requests]
 
 
-def _seen(like: Look, replies: Iterator[Any]) -> Look:
-    reading = _READINGS.get(like.kind, _OTHER)
+def _parse_sample(reference: ValueSample, replies: Iterator[Any]) -> ValueSample:
+    sampler = _SAMPLERS.get(reference.kind, _TYPE_ONLY)
     ttl_ms = next(replies)
-    size = next(replies) if reading.size and like.size is not None else like.size
+    size = next(replies) if sampler.length_command and reference.size is not None else reference.size
     found = next(replies)
     if ttl_ms == -2:
-        return Look("none")
+        return ValueSample("none")
     if isinstance(size, Exception) or isinstance(found, Exception):
-        return Look("different type", ttl_ms)
-    if reading is _OTHER:
-        return Look(_text(found), ttl_ms)
-    if reading.whole and not like.part:
+        return ValueSample("different type", ttl_ms)
+    if sampler is _TYPE_ONLY:
+        return ValueSample(_text(found), ttl_ms)
+    if sampler.read_all_command and not reference.part:
         cursor, found = found
         size = None if int(cursor) == 0 else size
-    elif reading.whole and like.size is not None:
-        return Look(like.kind, ttl_ms, size, dict(zip(like.part, found, strict=True)))
-    return Look(like.kind, ttl_ms, size, reading.seen(found))
+    elif sampler.read_all_command and reference.size is not None:
+        return ValueSample(reference.kind, ttl_ms, size, dict(zip(reference.part, found, strict=True)))
+    return ValueSample(reference.kind, ttl_ms, size, sampler.normalize(found))
 
 
-def _text(word: bytes | str) -> str:
-    return word.decode() if isinstance(word, bytes) else word
+def _text(value: bytes | str) -> str:
+    return value.decode() if isinstance(value, bytes) else value
 
 
-async def ask(
+async def execute_pipeline(
     cluster: AsyncCluster[bytes], commands: Sequence[Command], *, raise_on_error: bool = True
 ) -> list[Any]:
     """Pipeline `commands` and return the replies. Raises ClusterError.

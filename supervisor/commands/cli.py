@@ -14,7 +14,7 @@ from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.errors import InputError
 
 if TYPE_CHECKING:
-    from pycluster.transfer.ends import End
+    from pycluster.transfer.ends import Endpoint
 
 
 @click.command("cli", context_settings={"allow_interspersed_args": False})
@@ -88,14 +88,14 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
             raise InputError("the input ended before EXEC, so the transaction was not executed")
 
 
-def _local_endpoint(path: Path, port: int | None) -> tuple["End", tuple[str, int] | None]:
+def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str, int] | None]:
     """Return the endpoint of the cluster in `path`, and the address of the node that `port` selects."""
     from pycluster.supervisor.directory.opening import open_running_cluster
     from pycluster.supervisor.links.probe import Target
-    from pycluster.transfer.ends import ends_by_port
+    from pycluster.transfer.ends import endpoints_by_port
 
     _directory, config = open_running_cluster(path)
-    endpoints = ends_by_port(path)
+    endpoints = endpoints_by_port(path)
     if port is None:
         if not endpoints:
             raise InputError(f"the host in {path} has no nodes; use --url with the address of another host")
@@ -111,7 +111,7 @@ def _local_endpoint(path: Path, port: int | None) -> tuple["End", tuple[str, int
     return ([address], endpoints[min(endpoints)][1]), address
 
 
-def _url_endpoint(url: str) -> "End":
+def _url_endpoint(url: str) -> "Endpoint":
     from pycluster.client.errors import UsageError
     from pycluster.client.url import parse_url
     from pycluster.runtime.secret_settings import client_password

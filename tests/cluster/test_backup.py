@@ -27,7 +27,7 @@ from pycluster.runtime.key_patterns import matcher
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer.backup.reading import Backup, open_backup
 from pycluster.transfer.backup.restore_run import RestorePlan, RestoreRun
-from pycluster.transfer.ends import end_of_cluster
+from pycluster.transfer.ends import cluster_endpoint
 
 LIBRARY = "#!lua name=greetings\nredis.register_function('greet', function() return 'hello' end)"
 COUNTERS = 40
@@ -236,7 +236,7 @@ class DeadlyBackup:
     records = Backup.records
 
     def pieces(self, name: str) -> Iterator[bytes]:
-        yield from self._backup.pieces(name)
+        yield from self._backup.chunks(name)
         if not self._is_over:
             self._is_over = True
             with redis.RedisCluster(*self._cluster.address) as client:
@@ -256,9 +256,9 @@ def test_keys_that_a_dying_node_has_lost_are_restored_again(tmp_path: Path) -> N
             client.function_flush()
         with open_backup(str(tmp_path / "backup"), sys.stdin.buffer) as backup:
             deadly = cast("Backup", DeadlyBackup(backup, cluster))
-            places = [(backup.manifest.data[0], end_of_cluster(cluster.directory))]
+            places = [(backup.manifest.data[0], cluster_endpoint(cluster.directory))]
             lines: list[str] = []
-            run = RestoreRun(deadly, RestorePlan(places=places), lines.append, lambda _done, _total: None)
+            run = RestoreRun(deadly, RestorePlan(targets=places), lines.append, lambda _done, _total: None)
             run.run()
         assert any("keys were restored again" in line for line in lines)
         with redis.RedisCluster(*cluster.address) as client:

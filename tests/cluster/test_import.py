@@ -24,8 +24,8 @@ from support.waiting import in_time, wait_until
 
 from pycluster.client import AsyncCluster
 from pycluster.supervisor.testing.local_cluster import LocalCluster
-from pycluster.transfer.comparison import Proof
-from pycluster.transfer.errors import ProofError
+from pycluster.transfer.comparison import VerificationResult
+from pycluster.transfer.errors import VerificationError
 from pycluster.transfer.progress import PlainProgress
 from pycluster.transfer.run import Import, ImportPlan
 from pycluster.transfer.translation.commands import CommandTable
@@ -69,7 +69,7 @@ def run_import(source: str, cluster: LocalCluster, *words: str) -> subprocess.Co
 
 async def import_here(
     source: Any, cluster: LocalCluster, write: Callable[[], object], *, plan: ImportPlan
-) -> Proof:
+) -> VerificationResult:
     """Import in this process, and write when the cluster follows the source."""
     end_wanted = trio.Event()
     port = source.connection_pool.connection_kwargs["port"]
@@ -85,7 +85,7 @@ class WriteWhileFollowed(PlainProgress):
         self._write = write
         self._end_wanted = end_wanted
 
-    def say(self, text: str) -> None:
+    def report(self, text: str) -> None:
         if "follows the source" in text:
             self._write()
             self._end_wanted.set()
@@ -311,10 +311,12 @@ async def test_commands_that_were_renamed_or_that_the_cluster_lacks_are_followed
     tmp_path: Path, cluster: LocalCluster, target: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     lacks = {b"rpush", b"incrby", b"zunionstore", b"sort"}
-    read_table = CommandTable.of
+    read_table = CommandTable.from_reply
     # As there is no server with more commands, some of the cluster's are hidden from the import.
     monkeypatch.setattr(
-        CommandTable, "of", lambda reply: read_table(entry for entry in reply if entry[0] not in lacks)
+        CommandTable,
+        "from_reply",
+        lambda reply: read_table(entry for entry in reply if entry[0] not in lacks),
     )
     renamed = ("--rename-command", "SET", "STORE.IT", "--rename-command", "DEL", "")
     with server(str(oracle_binary()), tmp_path, *renamed) as source:
@@ -352,7 +354,9 @@ async def test_what_others_do_to_the_cluster_is_mended_or_reported(
         assert (proof.keys, proof.recopied_keys) == (300, 2)
         assert_equal(source, target)
         target.flushall()
-        strange = pytest.RaisesExc(ProofError, match="b'mine' is in the cluster, but not at the source")
+        strange = pytest.RaisesExc(
+            VerificationError, match="b'mine' is in the cluster, but not at the source"
+        )
         with pytest.RaisesGroup(strange, flatten_subgroups=True):
             await import_here(source, cluster, lambda: target.set("mine", 1), plan=plan)
 

@@ -22,9 +22,9 @@ from pycluster.transfer.backup import taking
 from pycluster.transfer.backup.image_link import SnapshotLink
 from pycluster.transfer.backup.manifest import Manifest
 from pycluster.transfer.backup.reading import open_backup
-from pycluster.transfer.backup.restoring import Restoring, Wish
+from pycluster.transfer.backup.restoring import KeyRestorer, RestoreOptions
 from pycluster.transfer.backup.writing import FolderWriter
-from pycluster.transfer.ends import end_of_cluster
+from pycluster.transfer.ends import cluster_endpoint
 from pycluster.transfer.errors import SourceError
 
 SLOT = 3300
@@ -111,7 +111,7 @@ def _no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 def back_up(pair: Pair, folder: Path) -> None:
     with Cluster("127.0.0.1", port_of(pair.old)) as client, FolderWriter(folder / "backup") as writer:
         client.connect()
-        data = taking.Taking(writer, lambda _done, _total: None).take(client)
+        data = taking.Snapshotter(writer, lambda _done, _total: None).take(client)
         writer.finish(Manifest(release="", unix_ms=0, source="", data=(data,)))
 
 
@@ -122,8 +122,8 @@ def assert_all_are_restored(folder: Path, target: LocalCluster) -> None:
     ):
         client.flushall()
         backup.check()
-        restoring = Restoring(backup, Wish(existing="replaced"), lambda _done: None)
-        restoring.restore(backup.manifest.data[0], end_of_cluster(target.directory))
+        restoring = KeyRestorer(backup, RestoreOptions(existing="replaced"), lambda _done: None)
+        restoring.restore(backup.manifest.data[0], cluster_endpoint(target.directory))
         assert client.mget(KEYS) == [b"value"] * len(KEYS)
         assert restoring.counts.done == len(KEYS)
 
@@ -132,9 +132,9 @@ def around_first_image(
     monkeypatch: pytest.MonkeyPatch, pair: Pair, before: Callable[[], None], after: Callable[[], None]
 ) -> None:
     """Have something happen just before the first image of the owner's shard begins, and just after."""
-    begin, turns = taking.Taking._begin, [True]
+    begin, turns = taking.Snapshotter._start_snapshot, [True]
 
-    def begin_amid(self: taking.Taking, origin: Any, primary: Address) -> SnapshotLink:
+    def begin_amid(self: taking.Snapshotter, origin: Any, primary: Address) -> SnapshotLink:
         if primary.port != port_of(pair.old) or not turns:
             return begin(self, origin, primary)
         turns.clear()
@@ -143,7 +143,7 @@ def around_first_image(
         after()
         return link
 
-    monkeypatch.setattr(taking.Taking, "_begin", begin_amid)
+    monkeypatch.setattr(taking.Snapshotter, "_start_snapshot", begin_amid)
 
 
 def test_a_slot_that_was_left_open_is_backed_up_whole(

@@ -62,7 +62,7 @@ def impatient() -> Iterator[None]:
     """Give up after the first attempt, where a failure is expected."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(taking, "ROUNDS_MAX", 1)
-        patch.setattr(freshness, "PATIENCE_MS", 0)
+        patch.setattr(freshness, "WAIT_TIMEOUT_MS", 0)
         patch.setattr(origins, "REPLICA_WAIT_MS", 0)
         yield
 
@@ -83,7 +83,7 @@ def address_of(client: Any) -> Address:
 def back_up(source: Address, folder: Path) -> bytes:
     """Take a backup, and return the contents of its dump files."""
     with Cluster(*source, timeout_s=2) as client, FolderWriter(folder) as writer:
-        data = taking.Taking(writer, lambda _done, _total: None).take(client)
+        data = taking.Snapshotter(writer, lambda _done, _total: None).take(client)
         writer.finish(Manifest(release="", unix_ms=0, source="", data=(data,)))
     return b"".join(path.read_bytes() for path in folder.glob("*.rdb"))
 
@@ -163,7 +163,7 @@ def test_backup_does_not_contain_an_unconfirmed_write(cluster: LocalCluster, tmp
         assert_refused(source, tmp_path / "unconfirmed", "confirmed by 0 of 1")
     assert b"unconfirmed" in back_up(source, tmp_path / "confirmed")
     with pytest.raises(StaleError, match="its replication history changed"):
-        Verifier(ClientOptions()).check_copy(source, Position("0" * 40, 0))
+        Verifier(ClientOptions()).check_copied_position(source, Position("0" * 40, 0))
 
 
 def test_confirmed_data_is_backed_up_while_the_replica_is_away(cluster: LocalCluster, tmp_path: Path) -> None:
@@ -216,7 +216,7 @@ class OnFollow(PlainProgress):
         self._action = action
         self.end_wanted = trio.Event()
 
-    def say(self, text: str) -> None:
+    def report(self, text: str) -> None:
         if "follows the source" in text:
             self._action()
             self.end_wanted.set()

@@ -20,14 +20,14 @@ from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import make_progress
 from pycluster.supervisor.wording import pluralize
 from pycluster.transfer.ends import (
-    URL_WITH_AUTHORITY,
-    End,
+    TLS_URL_EXAMPLE,
+    Endpoint,
+    all_endpoints,
     connected,
-    end_of_url,
-    ends_of_all_hosts,
-    name_of_end,
+    endpoint_from_url,
+    endpoint_name,
 )
-from pycluster.transfer.options import OnePlaceCommand, refuse_url
+from pycluster.transfer.options import SingleEndpointCommand, reject_url
 
 if TYPE_CHECKING:
     from pycluster.transfer.backup.manifest import Manifest
@@ -38,14 +38,14 @@ TIMEOUT_S = 10.0
 """A server may be slow to reply while it starts a snapshot."""
 
 
-@click.command(cls=OnePlaceCommand)
+@click.command(cls=SingleEndpointCommand)
 @click.argument("place", metavar="FOLDER|-", type=click.Path(allow_dash=True))
 @directory_option
 @click.option(
     "--from",
     "source",
     metavar="URL",
-    help=f"Back up the cluster or server at this URL: redis://HOST:PORT, or {URL_WITH_AUTHORITY} for TLS.",
+    help=f"Back up the cluster or server at this URL: redis://HOST:PORT, or {TLS_URL_EXAMPLE} for TLS.",
 )
 @click.option(
     "--password-file",
@@ -70,20 +70,22 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
     from pycluster.transfer.backup.writing import FolderWriter, StreamWriter
     from pycluster.transfer.errors import TransferError
 
-    began_ms = clock.monotonic_ms()
-    refuse_url(place, "--from")
+    started_ms = clock.monotonic_ms()
+    reject_url(place, "--from")
     if place == STREAM and sys.stdout.isatty():
         raise InputError("cannot write a backup to a terminal: redirect standard output to a file or pipe")
     try:
-        own: Mapping[int, Mapping[str, Any]] = {}
+        port_fields: Mapping[int, Mapping[str, Any]] = {}
         if source is None:
-            ends, facts, own = _cluster(path)
+            endpoints, cluster_fields, port_fields = _cluster_sources(path)
         else:
-            ends, facts = {0: end_of_url(source, client_password(password_file))}, {}
+            endpoints, cluster_fields = {0: endpoint_from_url(source, client_password(password_file))}, {}
         # Treat SIGTERM from a service manager like Ctrl-C, so that the partial backup is removed.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         with StreamWriter(1) if place == STREAM else FolderWriter(Path(place)) as writer:
-            manifest = _take(ends, facts, own, writer, name_of_end(ends[0]) if source else "")
+            manifest = _write_backup(
+                endpoints, cluster_fields, port_fields, writer, endpoint_name(endpoints[0]) if source else ""
+            )
             size_bytes = writer.bytes_count
     except UsageError as exc:
         raise InputError(str(exc)) from exc
@@ -99,64 +101,73 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
             os._exit(130)
         raise
     keys = sum(data.keys for data in manifest.data)
-    seconds = (clock.monotonic_ms() - began_ms) / 1_000
-    what = f"{pluralize(keys, 'key')} in {size_bytes / 1e6:.1f} MB"
-    done = f"wrote {what} to standard output" if place == STREAM else f"wrote {what} to {place}"
+    seconds = (clock.monotonic_ms() - started_ms) / 1_000
+    summary = f"{pluralize(keys, 'key')} in {size_bytes / 1e6:.1f} MB"
+    done = f"wrote {summary} to standard output" if place == STREAM else f"wrote {summary} to {place}"
     click.echo(f"{done}, took {seconds:.1f} s", err=place == STREAM)
 
 
-def _cluster(path: Path) -> tuple[dict[int, End], dict[str, Any], Mapping[int, Mapping[str, Any]]]:
+def _cluster_sources(
+    path: Path,
+) -> tuple[dict[int, Endpoint], dict[str, Any], Mapping[int, Mapping[str, Any]]]:
     """Return the endpoints to back up, the cluster's manifest fields, and each plain port's manifest fields.
 
     Endpoints are keyed by plain port. Port 0 stands for the sharded keyspace.
     """
-    from pycluster.transfer.backup.kept_settings import lasting_settings
+    from pycluster.transfer.backup.kept_settings import portable_settings
 
     _directory, config = open_running_cluster(path)
-    facts = {
-        "settings": lasting_settings(config),
+    cluster_fields = {
+        "settings": portable_settings(config),
         "cache": config.cache,
         "source": f"cluster {config.cluster_id:.8}",
     }
-    own = {
+    port_fields = {
         port: {
             "settings": config.port_settings.get(port, {}),
             "is_memcached": port in config.memcached_only_ports,
         }
         for port in config.plain_ports
     }
-    return ends_of_all_hosts(path), facts, own
+    return all_endpoints(path), cluster_fields, port_fields
 
 
-def _take(
-    ends: Mapping[int, End],
-    facts: Mapping[str, Any],
-    own: Mapping[int, Mapping[str, Any]],
+def _write_backup(
+    endpoints: Mapping[int, Endpoint],
+    cluster_fields: Mapping[str, Any],
+    port_fields: Mapping[int, Mapping[str, Any]],
     writer: "BackupWriter",
     source: str,
 ) -> "Manifest":
     """Write the backup and return its manifest."""
     from pycluster.transfer.backup.manifest import Manifest
-    from pycluster.transfer.backup.origins import settings_of, users_of
-    from pycluster.transfer.backup.taking import Taking
+    from pycluster.transfer.backup.origins import fetch_settings, fetch_users
+    from pycluster.transfer.backup.taking import Snapshotter
 
-    began_ms = clock.unix_ms()
+    started_ms = clock.unix_ms()
     with ExitStack() as stack, make_progress("copying") as progress:
         clients = {
-            port: stack.enter_context(connected("source", end, timeout_s=TIMEOUT_S))
-            for port, end in ends.items()
+            port: stack.enter_context(connected("source", endpoint, timeout_s=TIMEOUT_S))
+            for port, endpoint in endpoints.items()
         }
         first = next(iter(clients.values()))
-        known = {"source": source, "settings": facts.get("settings") or settings_of(first), **facts}
+        manifest_fields = {
+            "source": source,
+            "settings": cluster_fields.get("settings") or fetch_settings(first),
+            **cluster_fields,
+        }
 
-        def show(done_bytes: int, total_bytes: int) -> None:
+        def show_progress(done_bytes: int, total_bytes: int) -> None:
             # The RDB size is not known in advance, so the data's memory usage serves as the estimate.
             progress.show(done_bytes >> 20, max(done_bytes, total_bytes) >> 20, "MiB, estimated")
 
-        taking = Taking(writer, show)
+        snapshotter = Snapshotter(writer, show_progress)
         data = tuple(
-            attrs.evolve(taking.take(client, port), **own.get(port, {})) for port, client in clients.items()
+            attrs.evolve(snapshotter.take(client, port), **port_fields.get(port, {}))
+            for port, client in clients.items()
         )
-        manifest = Manifest(release=VERSION, unix_ms=began_ms, data=data, users=users_of(first), **known)
+        manifest = Manifest(
+            release=VERSION, unix_ms=started_ms, data=data, users=fetch_users(first), **manifest_fields
+        )
         writer.finish(manifest)
     return manifest

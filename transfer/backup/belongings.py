@@ -5,19 +5,21 @@ from collections.abc import Mapping, Sequence
 from pycluster.client import Cluster, ClusterError, ResponseError
 from pycluster.runtime.text import split_on_spaces
 from pycluster.runtime.user_lines import DEFAULT_USER, user_name
-from pycluster.transfer.backup.origins import functions_of
+from pycluster.transfer.backup.origins import fetch_functions
 from pycluster.transfer.errors import TargetError
 
-_UNTOUCHED = frozenset({"on", "nopass", "~*", "&*", "+@all", "sanitize-payload", "alldbs"})
+_DEFAULT_USER_RULES = frozenset({"on", "nopass", "~*", "&*", "+@all", "sanitize-payload", "alldbs"})
 """The rules that an unmodified default user can have in any Redis or Valkey version."""
 _INVALID_RULE = "pycluster-dry-run"
 
 
-def wanted_functions(client: Cluster[bytes], functions: Mapping[str, str], *, replace: bool) -> list[str]:
+def functions_to_restore(client: Cluster[bytes], functions: Mapping[str, str], *, replace: bool) -> list[str]:
     """Return the names of libraries that the target lacks or, with `replace`, has in a different version."""
-    there = functions_of(client) if functions else {}
+    existing = fetch_functions(client) if functions else {}
     return [
-        name for name, code in functions.items() if name not in there or (replace and there[name] != code)
+        name
+        for name, code in functions.items()
+        if name not in existing or (replace and existing[name] != code)
     ]
 
 
@@ -35,16 +37,20 @@ def load_functions(client: Cluster[bytes], codes: Sequence[str]) -> None:
                 raise TargetError(f"the target rejected a function library: {reply}") from reply
 
 
-def wanted_users(backup: Sequence[str], there: Sequence[str], *, replace: bool, is_new: bool) -> list[str]:
+def users_to_restore(
+    backup: Sequence[str], existing: Sequence[str], *, replace: bool, is_new: bool
+) -> list[str]:
     """Return the ACL lines, without the ``user`` prefix, of the users to create or replace in the target.
 
     An unmodified default user is ignored, so restoring a passwordless backup does not remove the target's
     password. Unless the target ``is_new``, its default user is never changed, because clients are using it.
     """
-    users = {user_name(line): line for line in _each(there)}
-    kept = {name for name in users if not replace} | (set() if is_new else {DEFAULT_USER})
+    users = {user_name(line): line for line in _normalize_user_lines(existing)}
+    preserved = {name for name in users if not replace} | (set() if is_new else {DEFAULT_USER})
     return [
-        line for line in _each(backup) if user_name(line) not in kept and users.get(user_name(line)) != line
+        line
+        for line in _normalize_user_lines(backup)
+        if user_name(line) not in preserved and users.get(user_name(line)) != line
     ]
 
 
@@ -55,14 +61,14 @@ def without_unknown_rules(client: Cluster[bytes], line: str) -> tuple[str, list[
     A rule that denies an unknown category is kept: the target may have those commands in another category.
     """
     name, *args = split_on_spaces(line)
-    if not why_refused(client, name, args):
+    if not acl_rule_error(client, name, args):
         return line, []
     kept, removed = [name], []
     for arg in args:
         # The last rule of a selector carries its closing parenthesis.
         rule = arg.removesuffix(")")
         is_removable = rule.startswith(("+", "-")) and not rule.startswith("-@")
-        if is_removable and "Unknown command" in why_refused(client, name, [rule]):
+        if is_removable and "Unknown command" in acl_rule_error(client, name, [rule]):
             removed.append(rule)
             kept[-1] += arg.removeprefix(rule)
         else:
@@ -70,7 +76,7 @@ def without_unknown_rules(client: Cluster[bytes], line: str) -> tuple[str, list[
     return " ".join(kept), removed
 
 
-def why_refused(client: Cluster[bytes], name: str, rules: Sequence[str]) -> str:
+def acl_rule_error(client: Cluster[bytes], name: str, rules: Sequence[str]) -> str:
     """Return the target's error for these ACL rules, or an empty string. Changes nothing.
 
     `ACL SETUSER` is atomic and reports the first invalid rule, so a final invalid rule makes it a dry run.
@@ -96,12 +102,12 @@ def set_users(client: Cluster[bytes], lines: Sequence[str]) -> bool:
     return False
 
 
-def _each(lines: Sequence[str]) -> list[str]:
+def _normalize_user_lines(lines: Sequence[str]) -> list[str]:
     """Strip the ``user`` prefix from each line and drop an unmodified default user."""
     users = (line.removeprefix("user ") for line in lines)
-    return [line for line in users if not _is_untouched(line)]
+    return [line for line in users if not _is_unmodified_default_user(line)]
 
 
-def _is_untouched(line: str) -> bool:
+def _is_unmodified_default_user(line: str) -> bool:
     name, *rules = split_on_spaces(line)
-    return name == DEFAULT_USER and _UNTOUCHED.issuperset(rules)
+    return name == DEFAULT_USER and _DEFAULT_USER_RULES.issuperset(rules)

@@ -21,7 +21,7 @@ from pycluster.supervisor.settings.user_rules import apply_user_rules
 from pycluster.transfer.backup.kept_settings import Settings
 
 
-def check_change(path: Path, settings: Settings) -> None:
+def check_settings_change(path: Path, settings: Settings) -> None:
     """Check that the cluster is running and would accept these settings. Raises NotRunningError or
     InputError.
     """
@@ -37,12 +37,12 @@ def check_change(path: Path, settings: Settings) -> None:
     if after.settings.get("maxclients") != config.settings.get("maxclients"):
         check_maxclients(directory, after)
     if common := {name: value for name, value in settings.shared.items() if name in config.common}:
-        check_nodes(directory, before_and_after(path, settings)[1], list(common))
+        check_nodes(directory, configs_before_and_after(path, settings)[1], list(common))
     with control.require_supervisor(path, "its users and settings cannot be changed"):
         control.request(directory.control_socket, {"t": "Ping"})
 
 
-def before_and_after(path: Path, settings: Settings) -> tuple[ClusterConfig, ClusterConfig]:
+def configs_before_and_after(path: Path, settings: Settings) -> tuple[ClusterConfig, ClusterConfig]:
     """Return the cluster's current configuration and the one with these settings applied. Raises
     InputError.
     """
@@ -57,7 +57,7 @@ def before_and_after(path: Path, settings: Settings) -> tuple[ClusterConfig, Clu
     return config, options.applied_to(directory, config).with_cluster_wide_values(common)
 
 
-def has_user_file(path: Path) -> bool:
+def has_acl_file(path: Path) -> bool:
     """Return whether the nodes use an ACL file, in which case users must be set on each node individually."""
     _directory, config = open_cluster(path)
     return bool(config.settings.get("aclfile"))
@@ -69,7 +69,7 @@ def stored_user(line: str) -> str:
     return apply_user_rules({}, name, ["reset", *rules])
 
 
-def give_users(path: Path, users: Sequence[str]) -> list[str]:
+def set_cluster_users(path: Path, users: Sequence[str]) -> list[str]:
     """Set these users on all hosts, as `acl set` does. Return messages about hosts that will be updated
     later.
 
@@ -80,7 +80,7 @@ def give_users(path: Path, users: Sequence[str]) -> list[str]:
     return change_cluster_wide(directory, lambda common: ChangeSettings(since=common.version, given=given))
 
 
-def change_cluster(path: Path, settings: Settings) -> None:
+def apply_settings(path: Path, settings: Settings) -> None:
     """Apply these settings to the running cluster and print the changes.
 
     Raises:

@@ -12,11 +12,11 @@ import attrs
 
 from pycluster.client import Address
 from pycluster.transfer.backup.manifest import Part
-from pycluster.transfer.holding import Holding, Peer, slots_text
+from pycluster.transfer.holding import Peer, SlotOwnership, slots_text
 
 
 @attrs.frozen(kw_only=True)
-class Traffic:
+class MigrationCounters:
     """The MIGRATE (sent) and RESTORE-ASKING (received) call counts of one node incarnation."""
 
     run_id: str = ""
@@ -24,35 +24,35 @@ class Traffic:
     received: str = ""
 
     @classmethod
-    def of(cls, facts: Mapping[str, str]) -> Self:
+    def from_info(cls, info: Mapping[str, str]) -> Self:
         """Build from the ``server`` and ``commandstats`` sections of INFO."""
         return cls(
-            run_id=facts.get("run_id", ""),
-            sent=facts.get("cmdstat_migrate", "").partition(",")[0],
-            received=facts.get("cmdstat_restore-asking", "").partition(",")[0],
+            run_id=info.get("run_id", ""),
+            sent=info.get("cmdstat_migrate", "").partition(",")[0],
+            received=info.get("cmdstat_restore-asking", "").partition(",")[0],
         )
 
-    def has_kept_keys(self, before: "Traffic") -> bool:
+    def sent_no_keys_since(self, before: "MigrationCounters") -> bool:
         """Return whether the node has neither restarted nor migrated a key away since `before`."""
         return (self.run_id, self.sent) == (before.run_id, before.sent)
 
 
 @attrs.frozen
-class Look:
+class PrimaryState:
     """A primary's slots and migration counters at one point in time."""
 
-    holding: Holding
-    traffic: Traffic
+    ownership: SlotOwnership
+    counters: MigrationCounters
 
 
 @attrs.frozen
-class Opening:
+class MigratingSlots:
     """A bitmap of migrating slots, the importing node, and its migration counters from before the copy."""
 
     slots: int
     peer: Peer
     address: Address
-    traffic: Traffic
+    counters: MigrationCounters
 
 
 @attrs.frozen(kw_only=True)
@@ -61,21 +61,23 @@ class Snapshot:
 
     Attributes:
         part: its manifest entry, before any slots are attributed to it.
-        sizes: the shard's key count in each requested slot.
+        slot_key_counts: the shard's key count in each requested slot.
         keys_total: the shard's total key count.
         slots: a bitmap of the requested slots that it fully covers.
-        openings: migrating slots, which are covered once the importing node's keys are copied too.
+        migrations: migrating slots, which are covered once the importing node's keys are copied too.
     """
 
     part: Part
-    sizes: Mapping[int, int]
+    slot_key_counts: Mapping[int, int]
     keys_total: int
     slots: int
-    openings: Sequence[Opening] = ()
+    migrations: Sequence[MigratingSlots] = ()
 
-    def part_of(self, slots: int, open_slots: int = 0) -> Part:
+    def manifest_part(self, slots: int, open_slots: int = 0) -> Part:
         """Return the manifest entry for covering `slots`. Another file holds more keys for `open_slots`."""
-        keys = self.part.keys + sum(count for slot, count in self.sizes.items() if slots >> slot & 1)
+        keys = self.part.keys + sum(
+            count for slot, count in self.slot_key_counts.items() if slots >> slot & 1
+        )
         return attrs.evolve(
             self.part,
             slots=slots_text(slots),
@@ -85,24 +87,28 @@ class Snapshot:
         )
 
 
-def whole_slots(before: Look, after: Look) -> int:
+def covered_slots(before: PrimaryState, after: PrimaryState) -> int:
     """Return a bitmap of the slots whose keys were all on the primary throughout the two observations."""
-    return 0 if _may_have_come_back(before, after) else before.holding.whole & after.holding.whole
+    return (
+        0
+        if _may_have_migrated_back(before, after)
+        else before.ownership.stable_slots & after.ownership.stable_slots
+    )
 
 
-def open_slots(before: Look, after: Look) -> dict[Peer, int]:
+def open_slots(before: PrimaryState, after: PrimaryState) -> dict[Peer, int]:
     """Return the slots that were migrating at both observations, keyed by importing node."""
     return {
         peer: both
-        for peer, slots in before.holding.leaving.items()
-        if (both := slots & after.holding.leaving.get(peer, 0))
+        for peer, slots in before.ownership.migrating.items()
+        if (both := slots & after.ownership.migrating.get(peer, 0))
     }
 
 
-def _may_have_come_back(before: Look, after: Look) -> bool:
+def _may_have_migrated_back(before: PrimaryState, after: PrimaryState) -> bool:
     """Return whether keys may have been migrated away and back, leaving the slot state unchanged."""
-    old, new = before.traffic, after.traffic
+    old, new = before.counters, after.counters
     if old.run_id != new.run_id or (old.sent != new.sent and old.received != new.received):
         return True
     # A new epoch means that it gained slots. If its slots are the same as before, they left and came back.
-    return before.holding.epoch != after.holding.epoch and before.holding.slots == after.holding.slots
+    return before.ownership.epoch != after.ownership.epoch and before.ownership.slots == after.ownership.slots

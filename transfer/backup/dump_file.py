@@ -14,7 +14,7 @@ class DumpFile:
 
     Args:
         name: The file's name, for error messages.
-        pieces: The file's bytes.
+        chunks: The file's bytes.
         with_functions: Whether to collect `functions`.
 
     Attributes:
@@ -22,9 +22,9 @@ class DumpFile:
         functions: The code of the function libraries by name, set by iteration.
     """
 
-    def __init__(self, name: str, pieces: Iterable[bytes], *, with_functions: bool = False) -> None:
+    def __init__(self, name: str, chunks: Iterable[bytes], *, with_functions: bool = False) -> None:
         self._name = name
-        self._pieces = pieces
+        self._chunks = chunks
         self._splitter = RdbSplitter()
         self._with_functions = with_functions
         self._code_bytes = 0
@@ -37,9 +37,9 @@ class DumpFile:
         return self._splitter.warnings
 
     def __iter__(self) -> Iterator[Record]:
-        for piece in self._pieces:
+        for chunk in self._chunks:
             try:
-                records = self._splitter.feed(piece)
+                records = self._splitter.feed(chunk)
                 if self._with_functions:
                     self._collect_functions()
             except ValueError as exc:

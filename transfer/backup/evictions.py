@@ -11,7 +11,9 @@ from pycluster.supervisor.directory.node_settings import (
 _PROTECT = "eviction-protect"
 
 
-def why_exposed(before: ClusterConfig, after: ClusterConfig, port: int, running_policy: str = "") -> str:
+def eviction_exposure_error(
+    before: ClusterConfig, after: ClusterConfig, port: int, running_policy: str = ""
+) -> str:
     """Return an error message if keys that are safe from eviction would become evictable, otherwise "".
 
     Args:
@@ -25,16 +27,18 @@ def why_exposed(before: ClusterConfig, after: ClusterConfig, port: int, running_
     was_protected, protected = (_settings(each, port).get(_PROTECT, "").split() for each in (before, after))
     if new == NOEVICTION or "*" in protected:
         return ""
-    if new != old and _reach(new) > min(_reach(old), _reach(running_policy or old)):
-        what, name, value = f"under {new}", POLICY, new
-    elif lost := [pattern for pattern in was_protected if pattern not in protected]:
-        what, name, value = f"matching {' '.join(lost)}", _PROTECT, f"'{' '.join(protected)}'"
+    if new != old and _eviction_scope(new) > min(
+        _eviction_scope(old), _eviction_scope(running_policy or old)
+    ):
+        detail, name, value = f"under {new}", POLICY, new
+    elif unprotected := [pattern for pattern in was_protected if pattern not in protected]:
+        detail, name, value = f"matching {' '.join(unprotected)}", _PROTECT, f"'{' '.join(protected)}'"
     else:
         return ""
-    place = f"port {port} has" if port else "the cluster's slots have"
+    subject = f"port {port} has" if port else "the cluster's slots have"
     option = f"--plain-port {port},{name}={value}" if port else f"--{name} {value}"
     return (
-        f"{place} data, and the backup's settings would start evicting keys {what}: omit "
+        f"{subject} data, and the backup's settings would start evicting keys {detail}: omit "
         f"--settings, or allow this first with `up {option}`. Nothing has changed"
     )
 
@@ -51,7 +55,7 @@ def _settings(config: ClusterConfig, port: int) -> dict[str, str]:
     return effective_settings(config, NodePlan(node_id="", port=0, plain_port=port))
 
 
-def _reach(policy: str) -> int:
+def _eviction_scope(policy: str) -> int:
     """Rank the keys that a policy can evict: 0 for none, 1 for keys with a TTL, 2 for all."""
     if policy == NOEVICTION:
         return 0

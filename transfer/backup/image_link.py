@@ -13,13 +13,13 @@ from pycluster.node.replication.replication import REPLICA_VERSION
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.freshness import Position
 
-SILENCE_MAX_S = 60.0
+READ_TIMEOUT_S = 60.0
 """The read timeout. A live server sends newlines as keepalives while it prepares the snapshot."""
 RECEIVE_BYTES = 1024 * 1024
 LINE_BYTES_MAX = 4_096
-MARK_BYTES = 40
+EOF_MARK_BYTES = 40
 _FULL_RESYNC = re.compile(rb"\+FULLRESYNC (\w+) (\d{1,20})")
-_LOGIN_WANTED = (b"-NOAUTH", b"-NOPERM", b"-WRONGPASS")
+_AUTH_ERRORS = (b"-NOAUTH", b"-NOPERM", b"-WRONGPASS")
 
 
 class SnapshotLink:
@@ -41,7 +41,7 @@ class SnapshotLink:
         self._received = bytearray()
         try:
             self._socket = socket.create_connection(address, timeout=options.connect_timeout_s)
-            self._socket.settimeout(SILENCE_MAX_S)
+            self._socket.settimeout(READ_TIMEOUT_S)
             if options.ssl_context is not None:
                 self._socket = options.ssl_context.wrap_socket(self._socket, server_hostname=address.host)
         except OSError as exc:
@@ -50,12 +50,12 @@ class SnapshotLink:
     def begin(self) -> None:
         """Request a full sync, and return once the snapshot's point in time is fixed. Raises SourceError."""
         try:
-            self._introduce()
+            self._handshake()
             self._socket.sendall(pack(("PSYNC", "?", "-1")))
         except OSError as exc:
             raise self._error(exc.strerror or str(exc)) from exc
         if not (reply := _FULL_RESYNC.match(line := self._next_line())):
-            raise self._error(f"the server refused a full sync: {_shown(line)}")
+            raise self._error(f"the server refused a full sync: {_printable(line)}")
         self.position = Position(reply[1].decode(), int(reply[2]))
 
     def copy_to(self, write: Callable[[memoryview], object]) -> None:
@@ -65,12 +65,12 @@ class SnapshotLink:
             SourceError: the connection was lost, or the server violated the protocol.
         """
         line = self._next_line()
-        if line.startswith(b"$EOF:") and len(line) == 5 + MARK_BYTES:
+        if line.startswith(b"$EOF:") and len(line) == 5 + EOF_MARK_BYTES:
             self._copy_to_mark(line[5:], write)
         elif line.startswith(b"$") and line[1:].isdigit():
             self._copy_bytes(int(line[1:]), write)
         else:
-            raise self._error(f"unexpected snapshot header: {_shown(line)}")
+            raise self._error(f"unexpected snapshot header: {_printable(line)}")
 
     def keep_alive(self) -> None:
         """Send a keepalive so that the server does not time out the link while the output is slow."""
@@ -94,20 +94,20 @@ class SnapshotLink:
         """Close the connection."""
         self._socket.close()
 
-    def _introduce(self) -> None:
+    def _handshake(self) -> None:
         """Authenticate and request only the snapshot. Servers before Redis 7 do not support ``rdb-only``."""
-        words: list[tuple[str, ...]] = []
+        commands: list[tuple[str, ...]] = []
         if self._options.password is not None:
             user = (self._options.username,) if self._options.username else ()
-            words.append(("AUTH", *user, self._options.password))
-        words += [("REPLCONF", "capa", "eof"), ("REPLCONF", "rdb-only", "1")]
+            commands.append(("AUTH", *user, self._options.password))
+        commands += [("REPLCONF", "capa", "eof"), ("REPLCONF", "rdb-only", "1")]
         # Valkey 9 refuses to send hash-field expiries to a replica of unknown version.
-        words.append(("REPLCONF", "version", REPLICA_VERSION))
-        self._socket.sendall(b"".join(map(pack, words)))
-        for each in words:
+        commands.append(("REPLCONF", "version", REPLICA_VERSION))
+        self._socket.sendall(b"".join(map(pack, commands)))
+        for each in commands:
             line = self._next_line()
-            if line.startswith(_LOGIN_WANTED) or (line.startswith(b"-") and each[0] == "AUTH"):
-                raise self._error(f"the server denied access for replication: {_shown(line)}")
+            if line.startswith(_AUTH_ERRORS) or (line.startswith(b"-") and each[0] == "AUTH"):
+                raise self._error(f"the server denied access for replication: {_printable(line)}")
 
     def _next_line(self) -> bytes:
         """Read the next non-empty line."""
@@ -119,7 +119,7 @@ class SnapshotLink:
                     return bytes(line)
                 continue
             if len(self._received) > LINE_BYTES_MAX:
-                raise self._error(f"unexpected reply: {_shown(bytes(self._received))}")
+                raise self._error(f"unexpected reply: {_printable(bytes(self._received))}")
             view = memoryview(bytearray(LINE_BYTES_MAX))
             self._received += view[: self._receive_into(view)]
 
@@ -129,35 +129,35 @@ class SnapshotLink:
         """
         buffer = bytearray(RECEIVE_BYTES)
         view = memoryview(buffer)
-        held = len(self._received)
-        buffer[:held] = self._received
-        while not buffer.endswith(mark, 0, held):
+        buffered = len(self._received)
+        buffer[:buffered] = self._received
+        while not buffer.endswith(mark, 0, buffered):
             # Hold back the last bytes, which may be the start of the marker.
-            ready = max(held - MARK_BYTES, 0)
-            self._hand_over(view[:ready], write)
-            buffer[: held - ready] = buffer[ready:held]
-            held -= ready
-            held += self._receive_into(view[held:])
-        self._hand_over(view[: held - MARK_BYTES], write)
+            ready = max(buffered - EOF_MARK_BYTES, 0)
+            self._write_chunk(view[:ready], write)
+            buffer[: buffered - ready] = buffer[ready:buffered]
+            buffered -= ready
+            buffered += self._receive_into(view[buffered:])
+        self._write_chunk(view[: buffered - EOF_MARK_BYTES], write)
 
     def _copy_bytes(self, count: int, write: Callable[[memoryview], object]) -> None:
         first = bytes(self._received[:count])
-        self._hand_over(memoryview(first), write)
+        self._write_chunk(memoryview(first), write)
         view = memoryview(bytearray(RECEIVE_BYTES))
         while self.received_bytes < count:
-            got = self._receive_into(view[: count - self.received_bytes])
-            self._hand_over(view[:got], write)
+            received = self._receive_into(view[: count - self.received_bytes])
+            self._write_chunk(view[:received], write)
 
     def _receive_into(self, view: memoryview) -> int:
         try:
-            got = self._socket.recv_into(view)
+            received = self._socket.recv_into(view)
         except OSError as exc:
             raise self._error(exc.strerror or str(exc)) from exc
-        if not got:
+        if not received:
             raise self._error("the server closed the connection before the snapshot was complete")
-        return got
+        return received
 
-    def _hand_over(self, view: memoryview, write: Callable[[memoryview], object]) -> None:
+    def _write_chunk(self, view: memoryview, write: Callable[[memoryview], object]) -> None:
         if view:
             write(view)
             self.received_bytes += len(view)
@@ -169,5 +169,5 @@ class SnapshotLink:
         return SourceError(f"{self.address}: {reason}")
 
 
-def _shown(line: bytes) -> str:
+def _printable(line: bytes) -> str:
     return line[:200].decode("utf-8", "replace").lstrip("-")

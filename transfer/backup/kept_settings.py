@@ -10,8 +10,8 @@ from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.settings.settings import SECRETS, STOP_WRITES
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 
-_BOUND_BEGINNINGS = (*PER_HOST_PREFIXES, "slave-announce-", "unixsocket", "socket-")
-_BOUND_LAST_WORDS = frozenset(
+_HOST_SPECIFIC_PREFIXES = (*PER_HOST_PREFIXES, "slave-announce-", "unixsocket", "socket-")
+_HOST_SPECIFIC_SUFFIXES = frozenset(
     {"aclfile", "appenddirname", "appendfilename", "dir", "file", "logfile", "pidfile", "port"}
 )
 _POLICY = "maxmemory-policy"
@@ -22,7 +22,7 @@ class Settings:
     """Settings to apply with ``up``: those for all nodes, the ``--cache`` size, and those of each plain port.
 
     ``restored_ports`` receive the backup's data, so the backup's eviction policy applies to them too.
-    ``staying`` are settings that already have the right value, but that `up` would change as a side effect
+    ``pinned`` are settings that already have the right value, but that `up` would change as a side effect
     unless they are passed explicitly.
     """
 
@@ -30,22 +30,24 @@ class Settings:
     cache: str | None = None
     by_port: Mapping[int, Mapping[str, str]] = attrs.field(factory=dict)
     restored_ports: tuple[int, ...] = ()
-    staying: Mapping[str, str] = attrs.field(factory=dict)
+    pinned: Mapping[str, str] = attrs.field(factory=dict)
 
     @property
     def names(self) -> list[str]:
         """The names of all settings to apply, for display."""
-        own = [f"{name} of port {port}" for port, settings in self.by_port.items() for name in settings]
-        return [*self.shared, *(["cache"] if self.cache else []), *own]
+        port_settings = [
+            f"{name} of port {port}" for port, settings in self.by_port.items() for name in settings
+        ]
+        return [*self.shared, *(["cache"] if self.cache else []), *port_settings]
 
     def options(self) -> UpOptions:
         """Return the ``up`` options that apply these settings."""
         return UpOptions(
-            settings={**self.staying, **self.shared}, cache=self.cache, port_settings=self.by_port
+            settings={**self.pinned, **self.shared}, cache=self.cache, port_settings=self.by_port
         )
 
 
-def lasting_settings(config: ClusterConfig) -> dict[str, str]:
+def portable_settings(config: ClusterConfig) -> dict[str, str]:
     """Return the settings that were set explicitly, by `up` or `config set`, and are neither secret nor
     host-specific.
     """
@@ -56,13 +58,13 @@ def lasting_settings(config: ClusterConfig) -> dict[str, str]:
     return {
         name: value
         for name, value in config.settings.items()
-        if name not in defaulted and name not in SECRETS and not _is_bound(name)
+        if name not in defaulted and name not in SECRETS and not _is_host_specific(name)
     }
 
 
-def _is_bound(name: str) -> bool:
+def _is_host_specific(name: str) -> bool:
     """Return whether a setting refers to one host's files, addresses or certificates."""
-    return name.startswith(_BOUND_BEGINNINGS) or name.rpartition("-")[2] in _BOUND_LAST_WORDS
+    return name.startswith(_HOST_SPECIFIC_PREFIXES) or name.rpartition("-")[2] in _HOST_SPECIFIC_SUFFIXES
 
 
 def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable[DataSet]) -> Settings:
@@ -76,25 +78,28 @@ def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable
     }
     shared = _differing(manifest.settings, config.settings)
     # A backup has both if `config set maxmemory` overrode `--cache`.
-    is_cache_wanted = manifest.cache not in ("", config.cache) and "maxmemory" not in manifest.settings
-    followers = {STOP_WRITES: "save" in shared, _POLICY: is_cache_wanted}
+    restores_cache = manifest.cache not in ("", config.cache) and "maxmemory" not in manifest.settings
+    side_effects = {STOP_WRITES: "save" in shared, _POLICY: restores_cache}
     return Settings(
         shared=shared,
-        cache=manifest.cache if is_cache_wanted else None,
+        cache=manifest.cache if restores_cache else None,
         by_port={port: settings for port, settings in by_port.items() if settings},
         restored_ports=tuple(by_port),
-        staying={
+        pinned={
             name: value
             for name, value in manifest.settings.items()
-            if followers.get(name) and name not in shared
+            if side_effects.get(name) and name not in shared
         },
     )
 
 
-def describe_wanted(config: ClusterConfig, settings: Settings) -> list[str]:
+def describe_changes(config: ClusterConfig, settings: Settings) -> list[str]:
     """Describe each setting that would change, including side effects, one line each."""
     options = settings.options()
-    before, after = _named(config), _named(options.with_memory(config).with_settings(options.settings))
+    before, after = (
+        _settings_by_display_name(config),
+        _settings_by_display_name(options.with_memory(config).with_settings(options.settings)),
+    )
     # Cluster-wide settings override this host's settings, and would be changed too.
     after |= settings.shared
     return [
@@ -105,12 +110,14 @@ def describe_wanted(config: ClusterConfig, settings: Settings) -> list[str]:
     ]
 
 
-def _named(config: ClusterConfig) -> dict[str, str]:
+def _settings_by_display_name(config: ClusterConfig) -> dict[str, str]:
     ports = config.port_settings.items()
-    own = {f"{name} of port {port}": value for port, settings in ports for name, value in settings.items()}
-    shown = {name: value for name, value in config.settings.items() if name not in SECRETS}
-    return {**shown, "cache": config.cache, **own}
+    port_settings = {
+        f"{name} of port {port}": value for port, settings in ports for name, value in settings.items()
+    }
+    public = {name: value for name, value in config.settings.items() if name not in SECRETS}
+    return {**public, "cache": config.cache, **port_settings}
 
 
-def _differing(wanted: Mapping[str, str], there: Mapping[str, str]) -> dict[str, str]:
-    return {name: value for name, value in wanted.items() if there.get(name) != value}
+def _differing(wanted: Mapping[str, str], current: Mapping[str, str]) -> dict[str, str]:
+    return {name: value for name, value in wanted.items() if current.get(name) != value}

@@ -55,14 +55,14 @@ class Part:
     unix_ms: int = 0
 
     @property
-    def slots_counting(self) -> frozenset[int] | None:
+    def covered_slots(self) -> frozenset[int] | None:
         """``slots`` as a set of slot numbers."""
-        return None if self.slots is None else _each_slot(self.slots)
+        return None if self.slots is None else _parse_slots(self.slots)
 
     @property
-    def slots_open(self) -> frozenset[int]:
+    def migrating_slots(self) -> frozenset[int]:
         """``open_slots`` as a set of slot numbers."""
-        return _each_slot(self.open_slots)
+        return _parse_slots(self.open_slots)
 
 
 @attrs.frozen(kw_only=True)
@@ -142,7 +142,7 @@ class Manifest:
                     f"{fields['format']}, but this version only supports format {FORMAT}"
                 )
             manifest: Self = _parse(fields, cls, "the top level")
-            _check(manifest)
+            _validate(manifest)
         except RecursionError as exc:
             raise BackupError(f"its {MANIFEST_NAME} is invalid: it is nested too deeply") from exc
         except ValueError as exc:
@@ -168,7 +168,7 @@ def _parse(value: Any, kind: Any, name: str) -> Any:
     return value
 
 
-def _check(manifest: Manifest) -> None:
+def _validate(manifest: Manifest) -> None:
     """Check the constraints that the field types do not express; raises `ValueError`."""
     if not manifest.data:
         raise ValueError("data is empty")
@@ -183,7 +183,7 @@ def _check(manifest: Manifest) -> None:
         _slot_ranges(part.open_slots)
 
 
-def _each_slot(text: str) -> frozenset[int]:
+def _parse_slots(text: str) -> frozenset[int]:
     return frozenset(slot for slots in _slot_ranges(text) for slot in slots)
 
 

@@ -21,7 +21,7 @@ from pycluster.transfer.backup.manifest import (
 )
 from pycluster.transfer.backup.writing import SUMS_NAME
 
-PIECE_BYTES = 1024 * 1024
+CHUNK_BYTES = 1024 * 1024
 SPOOL_FOLDER_DEFAULT = "/var/tmp"
 """The default spool directory, since ``/tmp`` may be a tmpfs. ``TMPDIR`` overrides it."""
 _HEAD_BYTES = 16
@@ -39,7 +39,7 @@ _COMPRESSORS = {
 """Compression programs by magic number."""
 
 
-class Files(Protocol):
+class BackupFiles(Protocol):
     """Read access to the files of a backup."""
 
     def open(self, name: str) -> IO[bytes]:
@@ -66,7 +66,7 @@ class Backup:
         warnings: Messages about content that cannot be restored, possibly repeated.
     """
 
-    def __init__(self, files: Files) -> None:
+    def __init__(self, files: BackupFiles) -> None:
         """Load the manifest. Raises BackupError if this version cannot read it."""
         self._files = files
         self.warnings: list[str] = []
@@ -75,36 +75,36 @@ class Backup:
     def _load_manifest(self) -> Manifest:
         return Manifest.from_bytes(self._read(MANIFEST_NAME))
 
-    def check(self, show: Callable[[int], None] = lambda _done_bytes: None) -> None:
-        """Verify the checksums of all files, passing the bytes read so far to ``show``. Raises
+    def check(self, on_progress: Callable[[int], None] = lambda _done_bytes: None) -> None:
+        """Verify the checksums of all files, passing the bytes read so far to ``on_progress``. Raises
         BackupError.
         """
         sums = _parse_sums(self._read(SUMS_NAME))
-        wanted = {MANIFEST_NAME, *(part.file for data in self.manifest.data for part in data.parts)}
-        if missing := wanted - sums.keys():
+        file_names = {MANIFEST_NAME, *(part.file for data in self.manifest.data for part in data.parts)}
+        if missing := file_names - sums.keys():
             raise BackupError(f"{SUMS_NAME} has no entry for {min(missing)}")
         done_bytes = 0
-        for name in sorted(wanted):
+        for name in sorted(file_names):
             digest = hashlib.sha256()
-            for piece in self.pieces(name):
-                digest.update(piece)
-                done_bytes += len(piece)
-                show(done_bytes)
+            for chunk in self.chunks(name):
+                digest.update(chunk)
+                done_bytes += len(chunk)
+                on_progress(done_bytes)
             if digest.hexdigest() != sums[name]:
                 raise BackupError(f"checksum mismatch in {name}: the file is truncated or was modified")
 
     def records(self, part: Part) -> Iterator[Record]:
         """Yield the keys of `part`, and add what was skipped to `warnings`; raises `BackupError`."""
-        dump = DumpFile(part.file, self.pieces(part.file))
+        dump = DumpFile(part.file, self.chunks(part.file))
         yield from dump
         self.warnings.extend(dump.warnings)
 
-    def pieces(self, name: str) -> Iterator[bytes]:
+    def chunks(self, name: str) -> Iterator[bytes]:
         """Yield a file's contents in chunks. Raises BackupError."""
         try:
             with self._files.open(name) as file:
-                while piece := file.read(PIECE_BYTES):
-                    yield piece
+                while chunk := file.read(CHUNK_BYTES):
+                    yield chunk
         except (KeyError, FileNotFoundError) as exc:
             raise BackupError(f"{name} is missing") from exc
         except (OSError, EOFError, *ARCHIVE_ERRORS) as exc:
@@ -113,8 +113,8 @@ class Backup:
     def _read(self, name: str) -> bytes:
         """Read the manifest or the checksum file into memory. Raises `BackupError`."""
         text = bytearray()
-        for piece in self.pieces(name):
-            text += piece
+        for chunk in self.chunks(name):
+            text += chunk
             if len(text) > MANIFEST_BYTES_MAX:
                 raise BackupError(f"{name} is larger than {MANIFEST_BYTES_MAX >> 20} MiB")
         return bytes(text)
@@ -133,7 +133,7 @@ class _BareDump(Backup):
     """An RDB file without a manifest. Opening it reads and validates the complete file."""
 
     def _load_manifest(self) -> Manifest:
-        dump = DumpFile(_DUMP_NAME, self.pieces(_DUMP_NAME), with_functions=True)
+        dump = DumpFile(_DUMP_NAME, self.chunks(_DUMP_NAME), with_functions=True)
         keys, size_bytes, databases = 0, 0, set[int]()
         for database, key, _expiry_ms, value in dump:
             keys += 1
@@ -157,24 +157,24 @@ class _BareDump(Backup):
         data = DataSet(parts=(part,), functions=dump.functions)
         return Manifest(release="", unix_ms=0, source=_DUMP_NAME, data=(data,))
 
-    def check(self, show: Callable[[int], None] = lambda _done_bytes: None) -> None:
+    def check(self, on_progress: Callable[[int], None] = lambda _done_bytes: None) -> None:
         """Do nothing: the RDB file's own checksum was verified when it was opened."""
 
 
 @contextmanager
-def open_backup(place: str, stream: BinaryIO) -> Iterator[Backup]:
+def open_backup(location: str, stream: BinaryIO) -> Iterator[Backup]:
     """Open the backup in a folder or file, or read it from ``stream`` if the path is ``-``.
 
     Raises:
         BackupError: it is not a backup, or the stream cannot be spooled.
         OSError: it cannot be read.
     """
-    path = Path(place)
-    if place == "-":
+    path = Path(location)
+    if location == "-":
         folder = os.environ.get("TMPDIR") or SPOOL_FOLDER_DEFAULT
-        with _kept(folder) as file:
-            while piece := stream.read(PIECE_BYTES):
-                _keep(piece, file, folder)
+        with _open_spool_file(folder) as file:
+            while chunk := stream.read(CHUNK_BYTES):
+                _spool(chunk, file, folder)
             with _open_file(file) as backup:
                 yield backup
     elif path.is_dir():
@@ -186,7 +186,7 @@ def open_backup(place: str, stream: BinaryIO) -> Iterator[Backup]:
             yield backup
 
 
-def share_alive(backup: Backup, data: DataSet, unix_ms: float) -> float:
+def unexpired_fraction(backup: Backup, data: DataSet, unix_ms: float) -> float:
     """Return the fraction of `data`, by size, that has not expired at `unix_ms`; raises `BackupError`."""
     alive_bytes = total_bytes = 0
     for part in data.parts:
@@ -197,24 +197,24 @@ def share_alive(backup: Backup, data: DataSet, unix_ms: float) -> float:
     return alive_bytes / max(total_bytes, 1)
 
 
-def _kept(folder: str) -> IO[bytes]:
+def _open_spool_file(folder: str) -> IO[bytes]:
     """Create an unnamed temporary file in `folder`. Raises BackupError."""
     try:
         return tempfile.TemporaryFile(dir=folder, buffering=0)
     except OSError as exc:
-        raise _no_place(folder, exc) from exc
+        raise _spool_error(folder, exc) from exc
 
 
-def _keep(piece: bytes, file: IO[bytes], folder: str) -> None:
+def _spool(chunk: bytes, file: IO[bytes], folder: str) -> None:
     try:
-        view = memoryview(piece)
+        view = memoryview(chunk)
         while view:
             view = view[file.write(view) :]
     except OSError as exc:
-        raise _no_place(folder, exc) from exc
+        raise _spool_error(folder, exc) from exc
 
 
-def _no_place(folder: str, exc: OSError) -> BackupError:
+def _spool_error(folder: str, exc: OSError) -> BackupError:
     return BackupError(
         f"cannot spool the stream to {folder}: {exc.strerror}; set TMPDIR to another directory"
     )
@@ -231,12 +231,12 @@ def _open_file(file: IO[bytes]) -> Iterator[Backup]:
     try:
         archive = Archive(file)
     except ARCHIVE_ERRORS as exc:
-        raise BackupError(_why_no_archive(head)) from exc
+        raise BackupError(_diagnose_format(head)) from exc
     with archive:
         yield Backup(archive)
 
 
-def _why_no_archive(head: bytes) -> str:
+def _diagnose_format(head: bytes) -> str:
     """Explain why a file that starts with `head` is not a valid backup."""
     if not head:
         return "it is empty"

@@ -12,23 +12,22 @@ from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import make_progress
 from pycluster.supervisor.wording import pluralize
-from pycluster.transfer.ends import URL_WITH_AUTHORITY, end_of_url, name_of_end
-from pycluster.transfer.options import OnePlaceCommand, refuse_url
+from pycluster.transfer.ends import TLS_URL_EXAMPLE, endpoint_from_url, endpoint_name
+from pycluster.transfer.options import SingleEndpointCommand, reject_url
 
 if TYPE_CHECKING:
     from pycluster.transfer.backup.reading import Backup
     from pycluster.transfer.backup.restore_run import RestorePlan
 
 
-@click.command(cls=OnePlaceCommand)
+@click.command(cls=SingleEndpointCommand)
 @click.argument("place", metavar="FOLDER|FILE|-", type=click.Path(allow_dash=True))
 @directory_option
 @click.option(
     "--to",
     "url",
     metavar="URL",
-    help="Restore into the cluster or server at this URL: redis://HOST:PORT, or "
-    f"{URL_WITH_AUTHORITY} for TLS.",
+    help=f"Restore into the cluster or server at this URL: redis://HOST:PORT, or {TLS_URL_EXAMPLE} for TLS.",
 )
 @click.option(
     "--password-file",
@@ -86,9 +85,9 @@ def restore(
     from pycluster.transfer.backup.manifest import BackupError
     from pycluster.transfer.backup.reading import open_backup
     from pycluster.transfer.backup.restore_run import RestorePlan
-    from pycluster.transfer.backup.targets import chosen, places_in, the_only
+    from pycluster.transfer.backup.targets import resolve_targets, select_data_sets, single_data_set
 
-    refuse_url(place, "--to")
+    reject_url(place, "--to")
     if replace and missing:
         raise InputError("--replace and --missing are mutually exclusive")
     if url is not None and (plain_port is not None or settings):
@@ -100,21 +99,21 @@ def restore(
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         with open_backup(place, sys.stdin.buffer) as backup:
-            data = chosen(backup.manifest.data, only)
+            data = select_data_sets(backup.manifest.data, only)
             if url is None:
-                places = places_in(path, data, plain_port)
+                targets = resolve_targets(path, data, plain_port)
             else:
-                end = end_of_url(url, client_password(password_file))
-                places = [(the_only(data, name_of_end(end)), end)]
-            _check(backup)
+                endpoint = endpoint_from_url(url, client_password(password_file))
+                targets = [(single_data_set(data, endpoint_name(endpoint)), endpoint)]
+            _verify_backup(backup)
             plan = RestorePlan(
-                places=places,
+                targets=targets,
                 path=path if url is None else None,
                 patterns=patterns,
                 replace=replace,
                 missing=missing,
                 settings=settings,
-                is_dry=is_dry,
+                dry_run=is_dry,
             )
             _restore(backup, plan)
     except BackupError as exc:
@@ -127,7 +126,7 @@ def restore(
         raise file_error(f"cannot read {where}", exc) from exc
 
 
-def _check(backup: "Backup") -> None:
+def _verify_backup(backup: "Backup") -> None:
     """Verify the backup's checksums before anything changes. Raises BackupError."""
     total_bytes = sum(part.size_bytes for data in backup.manifest.data for part in data.parts)
     with make_progress("checking") as progress:
@@ -154,9 +153,9 @@ def _restore(backup: "Backup", plan: "RestorePlan") -> None:
                 raise
             reason = "interrupted" if isinstance(exc, KeyboardInterrupt) else str(exc)
             done = "nothing was restored"
-            if counts.restored and not plan.is_dry:
-                done = _how_far(counts.restored, is_kept=run.is_kept)
-            if counts.unconfirmed and not plan.is_dry:
+            if counts.restored and not plan.dry_run:
+                done = _describe_partial_restore(counts.restored, is_intact=run.is_intact)
+            if counts.unconfirmed and not plan.dry_run:
                 unknown = f"{pluralize(counts.unconfirmed, 'key')} may have been written without confirmation"
                 done = f"{done}; {unknown}" if counts.restored else unknown
             if isinstance(exc, KeyboardInterrupt):
@@ -167,21 +166,21 @@ def _restore(backup: "Backup", plan: "RestorePlan") -> None:
         click.echo(line)
     for warning in (*dict.fromkeys(backup.warnings), *run.warnings):
         click.echo(f"warning: {warning}", err=True)
-    if run.refusal:
-        raise SupervisorError(run.refusal)
+    if run.failure_reason:
+        raise SupervisorError(run.failure_reason)
 
 
-def _how_far(restored: int, *, is_kept: bool) -> str:
+def _describe_partial_restore(restored: int, *, is_intact: bool) -> str:
     if restored == 1:
         done = (
             "1 key was restored and remains in the target"
-            if is_kept
+            if is_intact
             else "1 key was restored but may have been lost since"
         )
     else:
         stay = (
             "were restored and remain in the target"
-            if is_kept
+            if is_intact
             else "were restored, but some may have been lost since"
         )
         done = f"{restored} keys {stay}"

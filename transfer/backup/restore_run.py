@@ -17,38 +17,43 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import join_truncated, join_with_and, pluralize
 from pycluster.transfer.backup.belongings import (
+    acl_rule_error,
+    functions_to_restore,
     load_functions,
     set_users,
-    wanted_functions,
-    wanted_users,
-    why_refused,
+    users_to_restore,
     without_unknown_rules,
 )
 from pycluster.transfer.backup.cluster_changes import (
-    before_and_after,
-    change_cluster,
-    check_change,
-    give_users,
-    has_user_file,
+    apply_settings,
+    check_settings_change,
+    configs_before_and_after,
+    has_acl_file,
+    set_cluster_users,
     stored_user,
 )
-from pycluster.transfer.backup.evictions import changes_eviction, why_exposed
-from pycluster.transfer.backup.kept_settings import Settings, describe_wanted, differing_settings
+from pycluster.transfer.backup.evictions import changes_eviction, eviction_exposure_error
+from pycluster.transfer.backup.kept_settings import Settings, describe_changes, differing_settings
 from pycluster.transfer.backup.manifest import DataSet
-from pycluster.transfer.backup.origins import users_of
-from pycluster.transfer.backup.reading import Backup, share_alive
-from pycluster.transfer.backup.restoring import TIMEOUT_S, Counts, Restoring, Wish
-from pycluster.transfer.backup.target_state import State, check_fits, check_room, state_of
-from pycluster.transfer.ends import End, connected, ends_by_port
+from pycluster.transfer.backup.origins import fetch_users
+from pycluster.transfer.backup.reading import Backup, unexpired_fraction
+from pycluster.transfer.backup.restoring import TIMEOUT_S, KeyRestorer, RestoreCounts, RestoreOptions
+from pycluster.transfer.backup.target_state import (
+    TargetState,
+    check_capacity,
+    check_databases,
+    fetch_target_state,
+)
+from pycluster.transfer.ends import Endpoint, connected, endpoints_by_port
 from pycluster.transfer.errors import TargetError, TargetFullError, TransferError
 from pycluster.transfer.freshness import verify_primaries
 
-REPEATS_MAX = 5
+RETRY_ROUNDS_MAX = 5
 """The maximum number of rounds in which keys are restored again after a target node restarted or failed
 over.
 """
-LOOK_AGAIN_S = 0.25
-LOOK_BRIEFLY_S = 2.0
+RETRY_INTERVAL_S = 0.25
+PROBE_TIMEOUT_S = 2.0
 
 
 @attrs.frozen(kw_only=True)
@@ -56,32 +61,32 @@ class RestorePlan:
     """The options of a restore.
 
     Attributes:
-        places: each data set and its target endpoint.
+        targets: each data set and its target endpoint.
         path: the target's cluster directory, or None if the target was given by URL.
         patterns: restore only matching keys, and no functions or users. Empty restores everything.
         replace: overwrite what already exists in the target.
         missing: keep what already exists in the target.
         settings: also apply the backup's settings.
-        is_dry: report without changing anything.
+        dry_run: report without changing anything.
     """
 
-    places: Sequence[tuple[DataSet, End]]
+    targets: Sequence[tuple[DataSet, Endpoint]]
     path: Path | None = None
     patterns: Sequence[str] = ()
     replace: bool = False
     missing: bool = False
     settings: bool = False
-    is_dry: bool = False
+    dry_run: bool = False
 
 
 @attrs.frozen
-class Place:
+class RestoreTarget:
     """A data set, the connection to its target, and the target's state before the restore."""
 
     data: DataSet
-    end: End
+    endpoint: Endpoint
     client: Cluster[bytes]
-    state: State
+    state: TargetState
     functions: Sequence[str]
     """The names of the function libraries to load."""
 
@@ -92,36 +97,40 @@ class RestoreRun:
     Args:
         backup: a verified backup.
         plan: the restore options.
-        say: called with each line of the report.
-        show: called with the number of keys processed and the estimated total.
+        report: called with each line of the report.
+        on_progress: called with the number of keys processed and the estimated total.
 
     Attributes:
         warnings: Messages that do not make the restore fail.
     """
 
     def __init__(
-        self, backup: Backup, plan: RestorePlan, say: Callable[[str], None], show: Callable[[int, int], None]
+        self,
+        backup: Backup,
+        plan: RestorePlan,
+        report: Callable[[str], None],
+        on_progress: Callable[[int, int], None],
     ) -> None:
         self._plan = plan
-        self._say = say
+        self._report = report
         self._backup = backup
-        self._places: list[Place] = []
+        self._targets: list[RestoreTarget] = []
         self._evicted = 0
         self._failures: list[str] = []
         self.warnings: list[str] = []
         patterns = [each.encode("utf-8", "surrogateescape") for each in plan.patterns]
-        wish = Wish(
+        options = RestoreOptions(
             matches=matcher(*patterns) if patterns else None,
             existing="replaced" if plan.replace else "kept",
-            is_dry=plan.is_dry,
+            dry_run=plan.dry_run,
         )
-        keys = sum(data.keys for data, _end in plan.places)
-        self._restoring = Restoring(backup, wish, lambda done: show(done, keys))
+        keys = sum(data.keys for data, _endpoint in plan.targets)
+        self._restorer = KeyRestorer(backup, options, lambda done: on_progress(done, keys))
 
     @property
-    def counts(self) -> Counts:
+    def counts(self) -> RestoreCounts:
         """The key counts so far. Also valid after an error."""
-        return self._restoring.counts
+        return self._restorer.counts
 
     def run(self) -> None:
         """Execute the plan.
@@ -133,147 +142,153 @@ class RestoreRun:
         """
         plan = self._plan
         with ExitStack() as clients:
-            places = self._places = [self._look(clients, data, end) for data, end in plan.places]
-            users = [] if plan.patterns else self._wanted_users(places)
-            settings = self._wanted_settings()
+            targets = self._targets = [
+                self._inspect_target(clients, data, endpoint) for data, endpoint in plan.targets
+            ]
+            users = [] if plan.patterns else self._users_to_restore(targets)
+            settings = self._settings_to_apply()
             if plan.path is not None and (settings.names or users):
-                check_change(plan.path, settings)
-            watched = self._check_keys_stay(settings)
-            restored = self._restore_all(places)
-            if not plan.is_dry:
+                check_settings_change(plan.path, settings)
+            watched = self._check_no_new_eviction(settings)
+            restored = self._restore_all(targets)
+            if not plan.dry_run:
                 before = self._states(watched)
-                self._change(places[0].client, users, settings)
+                self._apply_users_and_settings(targets[0].client, users, settings)
                 for port, state in self._states(watched).items():
                     self._evicted += max(state.evicted_since(before[port]), 0)
-        self._say(describe(self.counts, is_dry=plan.is_dry))
-        if plan.patterns and self.counts.done == self.counts.others:
-            self._say(f"no key in the backup matches {join_with_and([repr(each) for each in plan.patterns])}")
-        if repeated := self._restoring.repeated:
-            self._say(
+        self._report(describe_counts(self.counts, dry_run=plan.dry_run))
+        if plan.patterns and self.counts.done == self.counts.unmatched:
+            self._report(
+                f"no key in the backup matches {join_with_and([repr(each) for each in plan.patterns])}"
+            )
+        if repeated := self._restorer.repeated:
+            self._report(
                 f"a target server restarted or failed over: {pluralize(repeated, 'key')} "
                 f"{'was' if repeated == 1 else 'were'} restored again"
             )
-        would = "would be " if plan.is_dry else ""
+        would = "would be " if plan.dry_run else ""
         if functions := [name for each in restored for name in each.functions]:
-            self._say(f"function libraries {would}restored: {join_truncated(functions)}")
+            self._report(f"function libraries {would}restored: {join_truncated(functions)}")
         if users:
             names = [user_name(line) for line in users]
-            self._say(f"users {would}restored: {join_truncated(names)}")
+            self._report(f"users {would}restored: {join_truncated(names)}")
 
     @property
-    def refusal(self) -> str:
+    def failure_reason(self) -> str:
         """Why the target lacks some keys or users after a completed run, or "" if nothing is missing."""
         problems = [*self._failures]
-        if count := self.counts.refused:
-            names = join_truncated(self._restoring.refusals)
+        if count := self.counts.rejected:
+            names = join_truncated(self._restorer.rejections)
             problems.append(
                 f"the target's version is too old for some keys ({count}), which were not restored: {names}"
             )
         if self._evicted:
-            problems.append(_too_full(self._evicted))
+            problems.append(_eviction_message(self._evicted))
         return "; ".join(problems)
 
     @property
-    def is_kept(self) -> bool:
+    def is_intact(self) -> bool:
         """Whether the target still appears to have all restored keys. Used after an error."""
         try:
-            for place in self._places:
-                with connected("target", place.end, timeout_s=LOOK_BRIEFLY_S) as client:
-                    state = state_of(client)
-                if state.lost_slots(place.state) or state.evicted_since(place.state):
+            for target in self._targets:
+                with connected("target", target.endpoint, timeout_s=PROBE_TIMEOUT_S) as client:
+                    state = fetch_target_state(client)
+                if state.lost_slots(target.state) or state.evicted_since(target.state):
                     return False
         except (TransferError, ClusterError):
             return False
         return True
 
-    def _restore_all(self, places: Sequence[Place]) -> list[Place]:
+    def _restore_all(self, targets: Sequence[RestoreTarget]) -> list[RestoreTarget]:
         """Restore and return the data sets that fit. Raises `TargetFullError` if none fits."""
         plan, restored, failures = self._plan, [], []
-        for place in places:
+        for target in targets:
             try:
                 if not plan.patterns and not plan.replace:
-                    alive = partial(share_alive, self._backup, place.data)
+                    alive = partial(unexpired_fraction, self._backup, target.data)
                     # A real run reports the actual number of evictions instead.
-                    if (warning := check_room(place.data, place.state, alive)) and plan.is_dry:
-                        self.warnings.append(self._about(place, warning))
-                if plan.is_dry:
-                    self._restoring.restore(place.data, place.end)
+                    if (warning := check_capacity(target.data, target.state, alive)) and plan.dry_run:
+                        self.warnings.append(self._prefixed(target, warning))
+                if plan.dry_run:
+                    self._restorer.restore(target.data, target.endpoint)
                 else:
-                    self._restore(place)
+                    self._restore(target)
             except TargetFullError as exc:
-                failures.append(self._about(place, str(exc)))
+                failures.append(self._prefixed(target, str(exc)))
             else:
-                restored.append(place)
+                restored.append(target)
         if not restored:
             raise TargetFullError("; ".join(failures))
-        if failures and not plan.is_dry:
+        if failures and not plan.dry_run:
             failures.append("the other data was restored; use --missing to restore the rest")
         self._failures += failures
         return restored
 
-    def _about(self, place: Place, message: str) -> str:
+    def _prefixed(self, target: RestoreTarget, message: str) -> str:
         """Prefix `message` with the name of the data set, if there are several."""
-        if len(self._places) == 1:
+        if len(self._targets) == 1:
             return message
-        return f"{'port ' if place.data.plain_port else ''}{place.data.name}: {message}"
+        return f"{'port ' if target.data.plain_port else ''}{target.data.name}: {message}"
 
-    def _restore(self, place: Place) -> None:
+    def _restore(self, target: RestoreTarget) -> None:
         """Restore functions and keys, then repeat for the slots whose primary restarted or failed over
         meanwhile.
         """
-        load_functions(place.client, [place.data.functions[name] for name in place.functions])
-        self._restoring.restore(place.data, place.end)
-        before, evicted = place.state, 0
-        for _turn in range(REPEATS_MAX):
-            state = _state_when_up(place.end)
+        load_functions(target.client, [target.data.functions[name] for name in target.functions])
+        self._restorer.restore(target.data, target.endpoint)
+        before, evicted = target.state, 0
+        for _attempt in range(RETRY_ROUNDS_MAX):
+            state = _wait_for_state(target.endpoint)
             evicted += state.evicted_since(before)
             if not (lost_slots := state.lost_slots(before)):
-                self._note_evictions(place, evicted)
+                self._record_evictions(target, evicted)
                 return
-            with connected("target", place.end, timeout_s=TIMEOUT_S) as client:
-                names = wanted_functions(
-                    client, {name: place.data.functions[name] for name in place.functions}, replace=False
+            with connected("target", target.endpoint, timeout_s=TIMEOUT_S) as client:
+                names = functions_to_restore(
+                    client, {name: target.data.functions[name] for name in target.functions}, replace=False
                 )
-                load_functions(client, [place.data.functions[name] for name in names])
-            self._restoring.restore(place.data, place.end, lost_slots=lost_slots)
+                load_functions(client, [target.data.functions[name] for name in names])
+            self._restorer.restore(target.data, target.endpoint, lost_slots=lost_slots)
             before = state
         raise TargetError("the target's servers keep restarting or failing over")
 
-    def _look(self, clients: ExitStack, data: DataSet, end: End) -> Place:
+    def _inspect_target(self, clients: ExitStack, data: DataSet, endpoint: Endpoint) -> RestoreTarget:
         """Connect to the target, read its state, and check that `data` may be restored there."""
         plan = self._plan
-        client = clients.enter_context(connected("target", end, timeout_s=TIMEOUT_S))
-        state = state_of(client)
-        if plan.is_dry:
+        client = clients.enter_context(connected("target", endpoint, timeout_s=TIMEOUT_S))
+        state = fetch_target_state(client)
+        if plan.dry_run:
             # A primary without a lease rejects writes, but a dry run only reads, so check explicitly.
             verify_primaries(client.options, client.primaries)
-        check_fits(data, state)
+        check_databases(data, state)
         if state.keys and not (plan.replace or plan.missing):
             where = f" on port {data.plain_port}" if data.plain_port and plan.path is not None else ""
             reason = f"the target already has data{where} (keys: {state.keys})"
-            if not plan.is_dry:
+            if not plan.dry_run:
                 raise InputError(
                     f"{reason}: use --missing to add only missing keys, or --replace to also overwrite "
                     "existing keys"
                 )
-            self._say(f"{reason}, so --missing or --replace will be needed")
+            self._report(f"{reason}, so --missing or --replace will be needed")
         functions = {} if plan.patterns else data.functions
-        names = wanted_functions(client, functions, replace=plan.replace)
-        return Place(data, end, client, state, names)
+        names = functions_to_restore(client, functions, replace=plan.replace)
+        return RestoreTarget(data, endpoint, client, state, names)
 
-    def _wanted_users(self, places: Sequence[Place]) -> list[str]:
-        is_new = not any(each.state.keys for each in places) and not self._has_data_elsewhere()
-        there = users_of(places[0].client)
-        lines = wanted_users(self._backup.manifest.users, there, replace=self._plan.replace, is_new=is_new)
-        return [adapted for line in lines if (adapted := self._adapt_user(places[0].client, line))]
+    def _users_to_restore(self, targets: Sequence[RestoreTarget]) -> list[str]:
+        is_new = not any(each.state.keys for each in targets) and not self._has_data_elsewhere()
+        existing = fetch_users(targets[0].client)
+        lines = users_to_restore(
+            self._backup.manifest.users, existing, replace=self._plan.replace, is_new=is_new
+        )
+        return [adapted for line in lines if (adapted := self._adapt_user(targets[0].client, line))]
 
     def _adapt_user(self, client: Cluster[bytes], line: str) -> str:
         """Return a user's line as the target accepts it, or record a failure and return an empty string."""
         line, removed = without_unknown_rules(client, line)
         name, *rules = split_on_spaces(line)
         path, problem = self._plan.path, ""
-        if path is None or has_user_file(path):
-            problem = why_refused(client, name, rules)
+        if path is None or has_acl_file(path):
+            problem = acl_rule_error(client, name, rules)
         else:
             try:
                 stored_user(line)
@@ -294,33 +309,33 @@ class RestoreRun:
         """
         if self._plan.path is None:
             return False
-        known = [end for _data, end in self._plan.places]
-        for end in ends_by_port(self._plan.path).values():
-            if end not in known:
-                with connected("cluster", end, timeout_s=TIMEOUT_S) as client:
-                    if state_of(client).keys:
+        known = [endpoint for _data, endpoint in self._plan.targets]
+        for endpoint in endpoints_by_port(self._plan.path).values():
+            if endpoint not in known:
+                with connected("cluster", endpoint, timeout_s=TIMEOUT_S) as client:
+                    if fetch_target_state(client).keys:
                         return True
         return False
 
-    def _wanted_settings(self) -> Settings:
+    def _settings_to_apply(self) -> Settings:
         """Return the settings to apply. Without ``--settings``, only report the settings that differ."""
         if self._plan.path is None or (self._plan.patterns and not self._plan.settings):
             return Settings()
-        data = [data for data, _end in self._plan.places]
+        data = [data for data, _endpoint in self._plan.targets]
         _directory, config = open_cluster(self._plan.path)
         differing = differing_settings(config, self._backup.manifest, data)
         if differing.names and not self._plan.settings:
-            self._say(
+            self._report(
                 f"the cluster keeps its own {join_with_and(differing.names)}: use --settings to apply the "
                 "backup's values"
             )
             return Settings()
-        if self._plan.settings and self._plan.is_dry:
-            for line in describe_wanted(config, differing) or ["no setting would change"]:
-                self._say(line)
+        if self._plan.settings and self._plan.dry_run:
+            for line in describe_changes(config, differing) or ["no setting would change"]:
+                self._report(line)
         return differing
 
-    def _check_keys_stay(self, settings: Settings) -> list[int]:
+    def _check_no_new_eviction(self, settings: Settings) -> list[int]:
         """Raise InputError if `settings` would make keys evictable that are currently safe from eviction.
 
         This also applies with ``replace``, which keeps the keys that are not in the backup. Returns the plain
@@ -329,73 +344,75 @@ class RestoreRun:
         path = self._plan.path
         if path is None or not settings.names:
             return []
-        before, after = before_and_after(path, settings)
-        ports = [port for port in ends_by_port(path) if changes_eviction(before, after, port)]
+        before, after = configs_before_and_after(path, settings)
+        ports = [port for port in endpoints_by_port(path) if changes_eviction(before, after, port)]
         for port, state in self._states(ports).items():
             for policy in sorted(state.policies):
-                if state.keys and (reason := why_exposed(before, after, port, policy)):
+                if state.keys and (reason := eviction_exposure_error(before, after, port, policy)):
                     raise InputError(reason)
         return ports
 
-    def _states(self, ports: Sequence[int]) -> dict[int, State]:
+    def _states(self, ports: Sequence[int]) -> dict[int, TargetState]:
         """Return the state of these keyspaces by plain port. Raises TransferError or ClusterError."""
         if self._plan.path is None or not ports:
             return {}
         # Reload the endpoints: the new settings and users may have changed the credentials.
-        ends = ends_by_port(self._plan.path)
-        return {port: _state_when_up(ends[port]) for port in ports}
+        endpoints = endpoints_by_port(self._plan.path)
+        return {port: _wait_for_state(endpoints[port]) for port in ports}
 
-    def _change(self, client: Cluster[bytes], users: Sequence[str], settings: Settings) -> None:
+    def _apply_users_and_settings(
+        self, client: Cluster[bytes], users: Sequence[str], settings: Settings
+    ) -> None:
         """Apply users and settings. This runs last, because it may invalidate the current credentials."""
         path = self._plan.path
-        if users and path is not None and not has_user_file(path):
-            for line in give_users(path, users):
-                self._say(line)
+        if users and path is not None and not has_acl_file(path):
+            for line in set_cluster_users(path, users):
+                self._report(line)
         elif users and not set_users(client, users):
-            self._say(
+            self._report(
                 "the restored users will be lost when the servers restart: they have no ACL file "
                 "or configuration file"
             )
         if path is not None:
-            change_cluster(path, settings)
+            apply_settings(path, settings)
 
-    def _note_evictions(self, place: Place, evicted: int) -> None:
-        if place.state.keys:
+    def _record_evictions(self, target: RestoreTarget, evicted: int) -> None:
+        if target.state.keys:
             # The evicted keys may include existing keys that are not in the backup, so this is a failure.
             self._evicted += evicted
         elif evicted:
             warning = f"the target reached its maxmemory and evicted {pluralize(evicted, 'key')}"
-            self.warnings.append(self._about(place, warning))
+            self.warnings.append(self._prefixed(target, warning))
 
 
-def _too_full(evicted: int) -> str:
+def _eviction_message(evicted: int) -> str:
     return f"the target is too small: it reached maxmemory and evicted keys during the restore ({evicted})"
 
 
-def _state_when_up(end: End) -> State:
+def _wait_for_state(endpoint: Endpoint) -> TargetState:
     """Return the target's state, retrying until all servers respond. Raises TransferError or ClusterError."""
     deadline_ms = clock.monotonic_ms() + round(1_000 * TIMEOUT_S)
     while True:
         try:
-            with connected("target", end, timeout_s=TIMEOUT_S) as client:
-                return state_of(client)
+            with connected("target", endpoint, timeout_s=TIMEOUT_S) as client:
+                return fetch_target_state(client)
         except (TransferError, ClusterError):
             if clock.monotonic_ms() > deadline_ms:
                 raise
-        time.sleep(LOOK_AGAIN_S)
+        time.sleep(RETRY_INTERVAL_S)
 
 
-def describe(counts: Counts, *, is_dry: bool) -> str:
+def describe_counts(counts: RestoreCounts, *, dry_run: bool) -> str:
     """Summarize the key counts of a restore or dry run."""
-    text = f"{pluralize(counts.restored, 'key')} {'would be ' if is_dry else ''}restored"
+    text = f"{pluralize(counts.restored, 'key')} {'would be ' if dry_run else ''}restored"
     if counts.replaced == 1:
         text += f",{'' if counts.restored == 1 else ' 1 of them'} replacing an existing key"
     elif counts.replaced:
         text += f", {counts.replaced} of them replacing existing keys"
-    if counts.kept == 1:
+    if counts.already_present == 1:
         text += "; 1 already existed and is unchanged"
-    elif counts.kept:
-        text += f"; {counts.kept} already existed and are unchanged"
+    elif counts.already_present:
+        text += f"; {counts.already_present} already existed and are unchanged"
     if counts.expired:
         text += f"; {counts.expired} {'has' if counts.expired == 1 else 'have'} expired"
     return text

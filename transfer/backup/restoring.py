@@ -19,106 +19,106 @@ from pycluster.transfer.backup.dump_file import Record
 from pycluster.transfer.backup.manifest import DataSet, Part
 from pycluster.transfer.backup.origins import ALL_SLOTS
 from pycluster.transfer.backup.reading import Backup
-from pycluster.transfer.copying import FULL
-from pycluster.transfer.ends import End, connected
+from pycluster.transfer.copying import TARGET_FULL_MESSAGE
+from pycluster.transfer.ends import Endpoint, connected
 from pycluster.transfer.errors import TargetError, TargetFullError
-from pycluster.transfer.older_forms import OlderForms
-from pycluster.transfer.payloads import for_old_servers
+from pycluster.transfer.older_forms import LegacyReencoder
+from pycluster.transfer.payloads import lower_rdb_version
 
 BATCH_KEYS_MAX = 1_000
 BATCH_BYTES_MAX = 4 * 1024 * 1024
-AT_ONCE_MAX = 4
+CONCURRENCY_MAX = 4
 TIMEOUT_S = 60.0
-SHOW_INTERVAL_S = 0.25
-REFUSALS_MAX = 10
+PROGRESS_INTERVAL_S = 0.25
+REJECTIONS_MAX = 10
 """The maximum number of rejected keys to record per RDB file."""
 _UNKNOWN_VALUE = ("ERR DUMP payload version or checksum are wrong", "ERR Bad data format")
 """RESTORE's errors for a value type that the server is too old to know. They only affect that key."""
 
-Existing = Literal["kept", "replaced"]
+ExistingKeyPolicy = Literal["kept", "replaced"]
 """How to treat keys that already exist in the target."""
 
 
 @attrs.define
-class Counts:
+class RestoreCounts:
     """Key counts by outcome. In a dry run, by expected outcome.
 
     Attributes:
         restored: written to the target.
         replaced: restored keys that overwrote an existing key. Only counted in a dry run.
-        kept: already existed and were left unchanged.
+        already_present: already existed and were left unchanged.
         expired: skipped because they had expired.
-        others: skipped because they match no pattern.
-        refused: rejected because the target does not support their value.
+        unmatched: skipped because they match no pattern.
+        rejected: rejected because the target does not support their value.
         unconfirmed: sent, but neither acknowledged nor rejected.
     """
 
     restored: int = 0
     replaced: int = 0
-    kept: int = 0
+    already_present: int = 0
     expired: int = 0
-    others: int = 0
-    refused: int = 0
+    unmatched: int = 0
+    rejected: int = 0
     unconfirmed: int = 0
 
-    def __add__(self, other: "Counts") -> "Counts":
-        return Counts(*(a + b for a, b in zip(attrs.astuple(self), attrs.astuple(other), strict=True)))
+    def __add__(self, other: "RestoreCounts") -> "RestoreCounts":
+        return RestoreCounts(*(a + b for a, b in zip(attrs.astuple(self), attrs.astuple(other), strict=True)))
 
     @property
     def done(self) -> int:
         """The total number of keys processed."""
-        return self.restored + self.kept + self.expired + self.others + self.refused
+        return self.restored + self.already_present + self.expired + self.unmatched + self.rejected
 
 
 @attrs.frozen(kw_only=True)
-class Wish:
+class RestoreOptions:
     """Which keys to restore, and how.
 
     Attributes:
         matches: a predicate that selects keys, or None for all keys.
         existing: how to treat keys that already exist.
-        is_dry: count without changing anything.
+        dry_run: count without changing anything.
     """
 
     matches: Callable[[bytes], object] | None = None
-    existing: Existing = "kept"
-    is_dry: bool = False
+    existing: ExistingKeyPolicy = "kept"
+    dry_run: bool = False
 
 
-class Restoring:
+class KeyRestorer:
     """Restores the keys of a backup. Blocking.
 
     Args:
         backup: a verified backup.
-        wish: which keys to restore, and how.
-        show: called with the number of keys processed.
+        options: which keys to restore, and how.
+        on_progress: called with the number of keys processed.
     """
 
-    def __init__(self, backup: Backup, wish: Wish, show: Callable[[int], None]) -> None:
+    def __init__(self, backup: Backup, options: RestoreOptions, on_progress: Callable[[int], None]) -> None:
         self._backup = backup
-        self._wish = wish
-        self._show = show
+        self._options = options
+        self._on_progress = on_progress
         self._workers: list[_PartWorker] = []
-        self._repeating: list[_PartWorker] = []
-        self._is_over = threading.Event()
+        self._retry_workers: list[_PartWorker] = []
+        self._cancelled = threading.Event()
 
     @property
-    def counts(self) -> Counts:
+    def counts(self) -> RestoreCounts:
         """The key counts so far. Also valid after an error."""
-        return sum((worker.counts for worker in self._workers), Counts())
+        return sum((worker.counts for worker in self._workers), RestoreCounts())
 
     @property
-    def refusals(self) -> list[str]:
+    def rejections(self) -> list[str]:
         """The first keys whose values the target rejected, each with the error."""
-        return [refusal for worker in self._workers for refusal in worker.refusals]
+        return [rejection for worker in self._workers for rejection in worker.rejections]
 
     @property
     def repeated(self) -> int:
         """The number of keys that were restored again after the target lost them."""
-        return sum(worker.counts.restored for worker in self._repeating)
+        return sum(worker.counts.restored for worker in self._retry_workers)
 
-    def restore(self, data: DataSet, end: End, *, lost_slots: int = 0) -> None:
-        """Restore a data set's keys into `end`. If the bitmap `lost_slots` is set, restore only those slots
+    def restore(self, data: DataSet, endpoint: Endpoint, *, lost_slots: int = 0) -> None:
+        """Restore a data set's keys into `endpoint`. If the bitmap `lost_slots` is set, restore only those slots
         again.
 
         Raises:
@@ -127,29 +127,31 @@ class Restoring:
             ClusterError: the target is not responding.
         """
         # Use a new event: a failure of an earlier data set may have set the old one.
-        self._is_over = threading.Event()
-        at_owners: set[bytes] = set()
+        self._cancelled = threading.Event()
+        owner_keys: set[bytes] = set()
         for are_supplements in (False, True):
             workers = [
-                _PartWorker(self._backup, part, lost_slots, at_owners, end, self._wish, self._is_over)
+                _PartWorker(
+                    self._backup, part, lost_slots, owner_keys, endpoint, self._options, self._cancelled
+                )
                 for part in data.parts
                 if part.is_supplement == are_supplements
             ]
-            (self._repeating if lost_slots else self._workers).extend(workers)
+            (self._retry_workers if lost_slots else self._workers).extend(workers)
             self._run(workers)
 
     def _run(self, workers: Sequence["_PartWorker"]) -> None:
-        with ThreadPoolExecutor(AT_ONCE_MAX) as pool:
+        with ThreadPoolExecutor(CONCURRENCY_MAX) as pool:
             futures = [pool.submit(worker.run) for worker in workers]
             try:
                 running = set(futures)
                 while running:
-                    done, running = wait(running, SHOW_INTERVAL_S, FIRST_EXCEPTION)
-                    self._show(self.counts.done)
+                    done, running = wait(running, PROGRESS_INTERVAL_S, FIRST_EXCEPTION)
+                    self._on_progress(self.counts.done)
                     for future in done:
                         future.result()
             except BaseException:
-                self._is_over.set()
+                self._cancelled.set()
                 pool.shutdown(cancel_futures=True)
                 raise
 
@@ -161,28 +163,28 @@ class _PartWorker:
     _backup: Backup
     _part: Part
     _lost_slots: int
-    _at_owners: set[bytes]
+    _owner_keys: set[bytes]
     """The keys of migrating slots that were found in the owners' snapshots. Shared by all workers."""
-    _end: End
-    _wish: Wish
-    _is_over: threading.Event
-    counts: Counts = attrs.field(factory=Counts)
-    refusals: list[str] = attrs.field(factory=list)
+    _endpoint: Endpoint
+    _options: RestoreOptions
+    _cancelled: threading.Event
+    counts: RestoreCounts = attrs.field(factory=RestoreCounts)
+    rejections: list[str] = attrs.field(factory=list)
     """The first rejected keys, each with the error."""
     _clients: ExitStack = attrs.field(factory=ExitStack, init=False)
-    _older_forms: OlderForms | None = attrs.field(default=None, init=False)
+    _reencoder: LegacyReencoder | None = attrs.field(default=None, init=False)
 
     def run(self) -> None:
         with ExitStack() as clients:
             self._clients = clients
             database, client = -1, None
             for batch in self._batches():
-                if self._is_over.is_set():
+                if self._cancelled.is_set():
                     return
                 if client is None or batch[0][0] != database:
                     database = batch[0][0]
                     client = clients.enter_context(
-                        connected("target", self._end, database=database, timeout_s=TIMEOUT_S)
+                        connected("target", self._endpoint, database=database, timeout_s=TIMEOUT_S)
                     )
                 self._send(client, batch)
 
@@ -201,21 +203,21 @@ class _PartWorker:
             yield batch
 
     def _records(self) -> Iterator[Record]:
-        matches, now_ms = self._wish.matches, clock.unix_ms()
+        matches, now_ms = self._options.matches, clock.unix_ms()
         slots = _slots_of(self._part, self._lost_slots)
-        open_slots = self._part.slots_open
+        open_slots = self._part.migrating_slots
         for record in self._backup.records(self._part):
             _database, key, expiry_ms, _value = record
             if matches is not None and not matches(key):
-                self.counts.others += 1
+                self.counts.unmatched += 1
                 continue
             if slots is not None:
                 if (slot := key_slot(key)) not in slots:
                     # The key was migrating to or from another shard. Another RDB file covers its slot.
                     continue
                 if slot in open_slots:
-                    self._at_owners.add(key)
-                elif self._part.is_supplement and key in self._at_owners:
+                    self._owner_keys.add(key)
+                elif self._part.is_supplement and key in self._owner_keys:
                     continue
             if expiry_ms is not None and expiry_ms <= now_ms:
                 self.counts.expired += 1
@@ -223,34 +225,34 @@ class _PartWorker:
             yield record
 
     def _send(self, client: Cluster[bytes], batch: Sequence[Record]) -> None:
-        replies = self._ask(client, batch)
-        if refused := [at for at, reply in enumerate(replies) if _is_unknown_value(reply)]:
+        replies = self._execute_batch(client, batch)
+        if rejected := [index for index, reply in enumerate(replies) if _is_unknown_value(reply)]:
             # An older server may accept the same value in an older encoding.
-            if self._older_forms is None:
-                self._older_forms = self._clients.enter_context(OlderForms())
-            values = self._older_forms.rewritten([batch[at][3] for at in refused])
-            again = [(*batch[at][:3], value) for at, value in zip(refused, values, strict=True)]
-            for at, reply in zip(refused, self._ask(client, again), strict=True):
-                replies[at] = reply
-        problems = [
-            problem
+            if self._reencoder is None:
+                self._reencoder = self._clients.enter_context(LegacyReencoder())
+            values = self._reencoder.reencode([batch[index][3] for index in rejected])
+            retry_batch = [(*batch[index][:3], value) for index, value in zip(rejected, values, strict=True)]
+            for index, reply in zip(rejected, self._execute_batch(client, retry_batch), strict=True):
+                replies[index] = reply
+        errors = [
+            error
             for record, reply in zip(batch, replies, strict=True)
-            if (problem := self._count(record[1], reply)) is not None
+            if (error := self._count(record[1], reply)) is not None
         ]
-        if problems:
-            raise problems[0]
+        if errors:
+            raise errors[0]
 
-    def _ask(self, client: Cluster[bytes], batch: Sequence[Record]) -> list[object]:
+    def _execute_batch(self, client: Cluster[bytes], batch: Sequence[Record]) -> list[object]:
         """Send a batch and return the target's reply for each key."""
         pipeline = client.pipeline(raise_on_error=False)
-        how = (b"ABSTTL", b"REPLACE") if self._wish.existing == "replaced" else (b"ABSTTL",)
+        flags = (b"ABSTTL", b"REPLACE") if self._options.existing == "replaced" else (b"ABSTTL",)
         for _database, key, expiry_ms, value in batch:
-            if self._wish.is_dry:
+            if self._options.dry_run:
                 pipeline.run(Request((b"EXISTS", key), key, Access.READ))
             else:
                 # Safe to retry: a second RESTORE finds the key written by the first, and keeps or replaces
                 # it.
-                args = (b"RESTORE", key, b"%d" % (expiry_ms or 0), for_old_servers(value), *how)
+                args = (b"RESTORE", key, b"%d" % (expiry_ms or 0), lower_rdb_version(value), *flags)
                 pipeline.run(Request(args, key, Access.IDEMPOTENT))
         # If the entire pipeline fails, its keys remain counted as unconfirmed.
         self.counts.unconfirmed += len(batch)
@@ -261,21 +263,21 @@ class _PartWorker:
     def _count(self, key: bytes, reply: object) -> Exception | None:
         """Count the outcome for one key. Return the exception that should abort the restore, if any."""
         if isinstance(reply, ResponseError) and reply.code == "BUSYKEY":
-            self.counts.kept += 1
+            self.counts.already_present += 1
         elif isinstance(reply, OutOfMemoryError):
-            return TargetFullError(FULL)
+            return TargetFullError(TARGET_FULL_MESSAGE)
         elif _is_unknown_value(reply):
-            self.counts.refused += 1
-            if self.counts.refused <= REFUSALS_MAX:
-                self.refusals.append(f"{key!r:.100} ({reply})")
+            self.counts.rejected += 1
+            if self.counts.rejected <= REJECTIONS_MAX:
+                self.rejections.append(f"{key!r:.100} ({reply})")
         elif isinstance(reply, NoAckError):
             return TargetError(f"the target's replicas are not acknowledging writes ({reply})")
         elif isinstance(reply, ResponseError):
             return TargetError(f"the target rejected key {key!r:.100}: {reply}")
         elif isinstance(reply, Exception):
             return reply
-        elif reply == 1 and self._wish.existing == "kept":
-            self.counts.kept += 1
+        elif reply == 1 and self._options.existing == "kept":
+            self.counts.already_present += 1
         else:
             self.counts.restored += 1
             self.counts.replaced += reply == 1
@@ -296,11 +298,9 @@ def _slots_of(part: Part, lost_slots: int) -> frozenset[int] | None:
     """Return the slots to restore from `part`, limited to `lost_slots` if that is set. None means all
     slots.
     """
-    counting = part.slots_counting
+    covered = part.covered_slots
     if lost_slots in (0, ALL_SLOTS):
-        return counting
+        return covered
     return frozenset(
-        slot
-        for slot in range(SLOT_COUNT)
-        if lost_slots >> slot & 1 and (counting is None or slot in counting)
+        slot for slot in range(SLOT_COUNT) if lost_slots >> slot & 1 and (covered is None or slot in covered)
     )

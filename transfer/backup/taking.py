@@ -11,54 +11,54 @@ import attrs
 from pycluster.client import Address, Cluster, ClusterError
 from pycluster.client.errors import NoPermissionError
 from pycluster.runtime import clock
-from pycluster.transfer.backup.coverage import Opening, Snapshot, open_slots, whole_slots
+from pycluster.transfer.backup.coverage import MigratingSlots, Snapshot, covered_slots, open_slots
 from pycluster.transfer.backup.image_link import SnapshotLink
 from pycluster.transfer.backup.manifest import BackupError, DataSet, Part
 from pycluster.transfer.backup.origins import (
     ALL_SLOTS,
-    Origin,
-    functions_of,
+    BackupSource,
+    fetch_functions,
     info,
     keys_by_database,
     keys_by_slot,
-    whole_copies,
+    up_to_date_nodes,
 )
 from pycluster.transfer.backup.writing import BackupWriter
 from pycluster.transfer.errors import SourceError, StaleError
 from pycluster.transfer.freshness import Position, Verifier, verify
-from pycluster.transfer.holding import CLOSE_THEM, Peer, slots_text
+from pycluster.transfer.holding import OPEN_SLOTS_HINT, Peer, slots_text
 
 T = TypeVar("T")
 
-AT_ONCE_MAX = 4
+CONCURRENCY_MAX = 4
 """The maximum number of concurrent snapshots. During a snapshot, a server retains the old values of modified
 keys.
 """
 ROUNDS_MAX = 20
 ROUND_PAUSE_S = 0.5
 """The delay before retrying failed or migrated slots, long enough for a new primary to take over."""
-FRUITLESS_MS_MAX = 30_000
+NO_PROGRESS_MS_MAX = 30_000
 """The backup fails once rounds without progress have taken this long in total. Timeouts make such rounds
 slow.
 """
-SHOW_INTERVAL_S = 0.25
-ALIVE_INTERVAL_MS = 10_000
+PROGRESS_INTERVAL_S = 0.25
+KEEPALIVE_INTERVAL_MS = 10_000
 
 
-class Taking:
+class Snapshotter:
     """Takes snapshots and writes them to a backup.
 
     Args:
         writer: the backup's destination.
-        show: called with the bytes copied and the estimated total.
+        on_progress: called with the bytes copied and the estimated total.
     """
 
-    def __init__(self, writer: BackupWriter, show: Callable[[int, int], None]) -> None:
+    def __init__(self, writer: BackupWriter, on_progress: Callable[[int, int], None]) -> None:
         self._writer = writer
-        self._show = show
+        self._on_progress = on_progress
         self._links: list[SnapshotLink] = []
         self._names: set[str] = set()
-        self._problem: SourceError | None = None
+        self._last_error: SourceError | None = None
         self._expected_bytes = 0
 
     @property
@@ -77,25 +77,25 @@ class Taking:
         """
         has_slots = info(client, client.primaries[0], "cluster").get("cluster_enabled") == "1"
         verify(client.options, lambda verifier: verifier.check_quorum(client.primaries[0]))
-        missing, parts, fruitless_ms = ALL_SLOTS, list[Part](), 0
-        for turn in range(ROUNDS_MAX):
-            began_ms, copied_bytes = clock.monotonic_ms(), self.copied_bytes
-            if turn:
+        missing, parts, no_progress_ms = ALL_SLOTS, list[Part](), 0
+        for attempt in range(ROUNDS_MAX):
+            started_ms, copied_bytes = clock.monotonic_ms(), self.copied_bytes
+            if attempt:
                 time.sleep(ROUND_PAUSE_S)
-            self._problem = None
-            origin = Origin(client, Verifier(client.options), plain_port, has_slots)
+            self._last_error = None
+            origin = BackupSource(client, Verifier(client.options), plain_port, has_slots)
             new_parts, slots = self._round(origin, missing)
             parts += new_parts
             missing &= ~slots
             if not missing:
-                return DataSet(plain_port=plain_port, parts=tuple(parts), functions=functions_of(client))
+                return DataSet(plain_port=plain_port, parts=tuple(parts), functions=fetch_functions(client))
             if self.copied_bytes == copied_bytes:
-                fruitless_ms += clock.monotonic_ms() - began_ms
-            if fruitless_ms > FRUITLESS_MS_MAX:
+                no_progress_ms += clock.monotonic_ms() - started_ms
+            if no_progress_ms > NO_PROGRESS_MS_MAX:
                 break
-        raise self._problem or SourceError(f"slots {slots_text(missing)} have no owner, or keep migrating")
+        raise self._last_error or SourceError(f"slots {slots_text(missing)} have no owner, or keep migrating")
 
-    def _round(self, origin: Origin, missing: int) -> tuple[list[Part], int]:
+    def _round(self, origin: BackupSource, missing: int) -> tuple[list[Part], int]:
         """Try once to copy the `missing` slots. Return the files written and the slots that they fully
         cover.
         """
@@ -107,22 +107,27 @@ class Taking:
         ]
         snapshots = self._copy_all(jobs)
         # Snapshot the importing nodes last: a key missing from the owner's snapshot has arrived there by now.
-        openings = [opening for snapshot in snapshots for opening in snapshot.openings]
-        arrived = self._copy_all([partial(self._copy_arrived, origin, opening) for opening in openings])
-        completed = sum(snapshot.slots for snapshot in arrived)
+        migrations = [migration for snapshot in snapshots for migration in snapshot.migrations]
+        supplements = self._copy_all(
+            [partial(self._copy_supplement, origin, migration) for migration in migrations]
+        )
+        completed = sum(snapshot.slots for snapshot in supplements)
         parts, copied = list[Part](), 0
         for snapshot in snapshots:
-            shared = completed & sum(opening.slots for opening in snapshot.openings)
+            shared = completed & sum(migration.slots for migration in snapshot.migrations)
             parts.append(
-                snapshot.part_of(snapshot.slots | shared, shared) if origin.has_slots else snapshot.part
+                snapshot.manifest_part(snapshot.slots | shared, shared) if origin.has_slots else snapshot.part
             )
             copied |= snapshot.slots | shared
-        parts += [attrs.evolve(snapshot.part_of(snapshot.slots), is_supplement=True) for snapshot in arrived]
+        parts += [
+            attrs.evolve(snapshot.manifest_part(snapshot.slots), is_supplement=True)
+            for snapshot in supplements
+        ]
         return parts, copied
 
     def _copy_all(self, jobs: Sequence[Callable[[], Snapshot]]) -> list[Snapshot]:
         """Run the jobs and return the snapshots of those that succeed."""
-        pool = ThreadPoolExecutor(1 if self._writer.is_one_stream else AT_ONCE_MAX)
+        pool = ThreadPoolExecutor(1 if self._writer.is_sequential else CONCURRENCY_MAX)
         futures = [pool.submit(self._try, job) for job in jobs]
         try:
             self._watch(futures)
@@ -131,18 +136,18 @@ class Taking:
             for link in self._links:
                 link.abort()
             # Do not wait for a thread that may be blocked writing to an unread stream.
-            pool.shutdown(wait=not self._writer.is_one_stream, cancel_futures=True)
+            pool.shutdown(wait=not self._writer.is_sequential, cancel_futures=True)
 
     def _watch(self, futures: Iterable[Future[Any]]) -> None:
         """Report progress and send keepalives until all jobs are done or one fails fatally."""
-        alive_ms = clock.monotonic_ms()
+        last_keepalive_ms = clock.monotonic_ms()
         while True:
-            done, running = wait(futures, SHOW_INTERVAL_S, FIRST_EXCEPTION)
-            self._show(self.copied_bytes, self._expected_bytes)
+            done, running = wait(futures, PROGRESS_INTERVAL_S, FIRST_EXCEPTION)
+            self._on_progress(self.copied_bytes, self._expected_bytes)
             if not running or any(future.exception() for future in done):
                 return
-            if clock.monotonic_ms() - alive_ms > ALIVE_INTERVAL_MS:
-                alive_ms = clock.monotonic_ms()
+            if clock.monotonic_ms() - last_keepalive_ms > KEEPALIVE_INTERVAL_MS:
+                last_keepalive_ms = clock.monotonic_ms()
                 for link in self._links:
                     link.keep_alive()
 
@@ -153,83 +158,90 @@ class Taking:
         except NoPermissionError:
             raise
         except (SourceError, ClusterError) as exc:
-            self._problem = SourceError(str(exc))
+            self._last_error = SourceError(str(exc))
             return None
 
-    def _copy_owned(self, origin: Origin, primary: Address, slots: int) -> Snapshot:
+    def _copy_owned(self, origin: BackupSource, primary: Address, slots: int) -> Snapshot:
         """Snapshot `slots` from the shard that owns them. Raises SourceError or ClusterError."""
-        before = origin.look_before(primary)
-        openings = [
-            opening
-            for peer, leaving in before.holding.leaving.items()
-            if leaving & slots and (opening := self._opening(origin, peer, leaving & slots))
+        before = origin.state_before(primary)
+        migrations = [
+            migration
+            for peer, migrating in before.ownership.migrating.items()
+            if migrating & slots and (migration := self._inspect_migration(origin, peer, migrating & slots))
         ]
-        closed = slots & before.holding.whole
-        for peer, strays in origin.strays(primary, before.holding, closed).items():
-            self._problem = _left_open(
+        stable = slots & before.ownership.stable_slots
+        for peer, strays in origin.stray_slots(primary, before.ownership, stable).items():
+            self._last_error = _open_slots_error(
                 strays, peer, "that node is importing them, but their owner is not migrating them"
             )
-            closed &= ~strays
-        moved = SourceError(
+            stable &= ~strays
+        moved_error = SourceError(
             f"slots {slots_text(slots)} of {primary} keep migrating: try again when the migration has "
             "finished"
         )
-        if not (closed or openings):
-            raise (self._problem or moved) if slots & before.holding.slots else moved
-        with self._begin(origin, primary) as link:
+        if not (stable or migrations):
+            raise (self._last_error or moved_error) if slots & before.ownership.slots else moved_error
+        with self._start_snapshot(origin, primary) as link:
             # Count keys before checking slot ownership, so that the counts of all covered slots are complete.
-            sizes = keys_by_slot(origin.client, primary, slots) if origin.has_slots else {}
-            after = origin.look_after(primary)
+            slot_key_counts = keys_by_slot(origin.client, primary, slots) if origin.has_slots else {}
+            after = origin.state_after(primary)
             # Slots that left before the snapshot started may be missing from it. The next round copies them
             # from their new owner.
-            whole, still_open = closed & whole_slots(before, after), open_slots(before, after)
-            openings = [
-                attrs.evolve(opening, slots=both)
-                for opening in openings
-                if (both := opening.slots & still_open.get(opening.peer, 0))
+            covered, still_open = stable & covered_slots(before, after), open_slots(before, after)
+            migrations = [
+                attrs.evolve(migration, slots=both)
+                for migration in migrations
+                if (both := migration.slots & still_open.get(migration.peer, 0))
             ]
-            if not (wanted := whole | sum(opening.slots for opening in openings)):
-                raise moved
-            return attrs.evolve(self._write(origin, link, wanted, sizes), slots=whole, openings=openings)
+            if not (wanted := covered | sum(migration.slots for migration in migrations)):
+                raise moved_error
+            return attrs.evolve(
+                self._write(origin, link, wanted, slot_key_counts), slots=covered, migrations=migrations
+            )
 
-    def _opening(self, origin: Origin, peer: Peer, slots: int) -> Opening | None:
+    def _inspect_migration(self, origin: BackupSource, peer: Peer, slots: int) -> MigratingSlots | None:
         """Read the counters of the node that is importing `slots`, or record the error and return None."""
         try:
             if peer.address is not None:
-                return Opening(slots, peer, peer.address, origin.traffic(peer.address))
-            self._problem = _left_open(slots, peer, "its address is unknown")
+                return MigratingSlots(slots, peer, peer.address, origin.migration_counters(peer.address))
+            self._last_error = _open_slots_error(slots, peer, "its address is unknown")
         except ClusterError as exc:
-            self._problem = _left_open(slots, peer, str(exc))
+            self._last_error = _open_slots_error(slots, peer, str(exc))
         return None
 
-    def _copy_arrived(self, origin: Origin, opening: Opening) -> Snapshot:
+    def _copy_supplement(self, origin: BackupSource, migration: MigratingSlots) -> Snapshot:
         """Snapshot the importing node, for the keys that have already left the owner. Raises SourceError."""
         try:
-            with self._begin(origin, opening.address) as link:
-                sizes = keys_by_slot(origin.client, opening.address, opening.slots)
-                after = origin.look_after(opening.address)
-                if not after.traffic.has_kept_keys(opening.traffic):
+            with self._start_snapshot(origin, migration.address) as link:
+                slot_key_counts = keys_by_slot(origin.client, migration.address, migration.slots)
+                after = origin.state_after(migration.address)
+                if not after.counters.sent_no_keys_since(migration.counters):
                     raise SourceError("keys are also being migrated away from that node")
-                if not (slots := opening.slots & (after.holding.arriving | after.holding.slots)):
+                if not (slots := migration.slots & (after.ownership.importing | after.ownership.slots)):
                     raise SourceError("that node is not importing them")
-                if slots != opening.slots:
-                    self._problem = _left_open(
-                        opening.slots & ~slots, opening.peer, "that node is not importing them"
+                if slots != migration.slots:
+                    self._last_error = _open_slots_error(
+                        migration.slots & ~slots, migration.peer, "that node is not importing them"
                     )
-                return self._write(origin, link, slots, sizes, ending="-arrived")
+                return self._write(origin, link, slots, slot_key_counts, suffix="-arrived")
         except (SourceError, ClusterError) as exc:
-            raise _left_open(opening.slots, opening.peer, str(exc)) from exc
+            raise _open_slots_error(migration.slots, migration.peer, str(exc)) from exc
 
     def _write(
-        self, origin: Origin, link: SnapshotLink, slots: int, sizes: Mapping[int, int], ending: str = ""
+        self,
+        origin: BackupSource,
+        link: SnapshotLink,
+        slots: int,
+        slot_key_counts: Mapping[int, int],
+        suffix: str = "",
     ) -> Snapshot:
         """Write a started snapshot to the file for `slots`. Raises SourceError or ClusterError."""
         unix_ms = clock.unix_ms()
-        facts = info(origin.client, link.address, "memory", "keyspace")
-        databases = keys_by_database(facts)
-        memory_bytes = int(facts.get("used_memory_dataset", 0))
+        fields = info(origin.client, link.address, "memory", "keyspace")
+        databases = keys_by_database(fields)
+        memory_bytes = int(fields.get("used_memory_dataset", 0))
         self._expected_bytes += memory_bytes
-        stem = origin.file_stem(slots) + ending
+        stem = origin.file_stem(slots) + suffix
         while stem in self._names:
             # An earlier round wrote a file with this name, but did not cover all of its slots.
             stem += "-again"
@@ -238,7 +250,7 @@ class Taking:
             with self._writer.file(name) as file:
                 link.copy_to(file.write)
         except SourceError as exc:
-            if self._writer.is_one_stream:
+            if self._writer.is_sequential:
                 raise BackupError(
                     f"{exc}; a stream cannot be rewound, so the backup must be run again"
                 ) from exc
@@ -253,25 +265,29 @@ class Taking:
             size_bytes=file.bytes_count,
             unix_ms=unix_ms,
         )
-        return Snapshot(part=part, sizes=sizes, keys_total=sum(databases.values()), slots=slots)
+        return Snapshot(
+            part=part, slot_key_counts=slot_key_counts, keys_total=sum(databases.values()), slots=slots
+        )
 
-    def _begin(self, origin: Origin, source: Address) -> SnapshotLink:
+    def _start_snapshot(self, origin: BackupSource, source: Address) -> SnapshotLink:
         """Start a snapshot that is verified to be current. Raises `SourceError` or `ClusterError`.
 
         `source` is a primary, unless the user specified a replica of a standalone server.
         """
         primary = source if origin.has_slots else origin.verifier.primary_of(source)
         current = origin.verifier.check_primary(primary)
-        problem: SourceError = StaleError(source, f"it lags behind its primary {primary}")
-        for address in whole_copies(origin.client, source, current):
+        error: SourceError = StaleError(source, f"it lags behind its primary {primary}")
+        for address in up_to_date_nodes(origin.client, source, current):
             try:
-                return self._link(origin, address, primary, current)
+                return self._open_link(origin, address, primary, current)
             except SourceError as exc:
                 # A replica may have lost its primary, or be busy: try the next node.
-                problem = exc
-        raise problem
+                error = exc
+        raise error
 
-    def _link(self, origin: Origin, address: Address, primary: Address, current: Position) -> SnapshotLink:
+    def _open_link(
+        self, origin: BackupSource, address: Address, primary: Address, current: Position
+    ) -> SnapshotLink:
         """Start a snapshot at `address` that includes the position `current` of `primary`."""
         link = SnapshotLink(address, origin.client.options)
         self._links.append(link)
@@ -281,15 +297,15 @@ class Taking:
             is_new_history = address == primary and link.position.replication_id != current.replication_id
             if not (is_new_history or link.position.includes(current)):
                 raise StaleError(address, "its snapshot is older than the start of the backup")
-            origin.verifier.check_copy(primary, link.position)
+            origin.verifier.check_copied_position(primary, link.position)
         except BaseException:
             link.close()
             raise
         return link
 
 
-def _left_open(slots: int, peer: Peer, reason: str) -> SourceError:
+def _open_slots_error(slots: int, peer: Peer, reason: str) -> SourceError:
     return SourceError(
         f"slots {slots_text(slots)} are open, and their keys on {peer} cannot be copied ({reason}): "
-        f"{CLOSE_THEM}"
+        f"{OPEN_SLOTS_HINT}"
     )

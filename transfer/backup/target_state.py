@@ -24,7 +24,7 @@ COMMAND_BYTES_PER_KEY = 64
 
 
 @attrs.frozen
-class Memory:
+class PrimaryDataset:
     """One primary's dataset, for as long as that incarnation remains the primary.
 
     Attributes:
@@ -37,90 +37,90 @@ class Memory:
 
 
 @attrs.frozen(kw_only=True)
-class State:
+class TargetState:
     """The target's state at one point in time.
 
     Attributes:
         is_cluster: whether it has slots, and therefore only one database.
         keys: the key count across all databases.
-        room_bytes: the memory left below `maxmemory`, or None if there is no limit.
+        free_bytes: the memory left below `maxmemory`, or None if there is no limit.
         backlog_bytes: how much its replication backlogs can still grow with writes.
-        memories: its primaries by run ID and replication ID. The key changes on restart or promotion.
+        datasets: its primaries by run ID and replication ID. The key changes on restart or promotion.
         policies: the eviction policies of its primaries.
     """
 
     is_cluster: bool
     keys: int
-    room_bytes: int | None
+    free_bytes: int | None
     backlog_bytes: int = 0
-    memories: Mapping[str, Memory] = attrs.field(factory=dict)
+    datasets: Mapping[str, PrimaryDataset] = attrs.field(factory=dict)
     policies: frozenset[str] = frozenset()
 
-    def lost_slots(self, before: "State") -> int:
+    def lost_slots(self, before: "TargetState") -> int:
         """Return a bitmap of the slots whose primary restarted or changed since `before`, and so may have
         lost keys.
         """
         slots = 0
-        for name in before.memories.keys() ^ self.memories.keys():
-            slots |= (before.memories.get(name) or self.memories[name]).slots
+        for name in before.datasets.keys() ^ self.datasets.keys():
+            slots |= (before.datasets.get(name) or self.datasets[name]).slots
         return slots
 
-    def evicted_since(self, before: "State") -> int:
+    def evicted_since(self, before: "TargetState") -> int:
         """Return the number of keys that the current primaries have evicted since `before`."""
         return sum(
-            memory.evicted - (before.memories[name].evicted if name in before.memories else 0)
-            for name, memory in self.memories.items()
+            dataset.evicted - (before.datasets[name].evicted if name in before.datasets else 0)
+            for name, dataset in self.datasets.items()
         )
 
 
-def state_of(client: Cluster[bytes]) -> State:
+def fetch_target_state(client: Cluster[bytes]) -> TargetState:
     """Query a target's state. Raises ClusterError."""
     is_cluster = info(client, client.primaries[0], "cluster").get("cluster_enabled") == "1"
     owners = slot_owners(client) if is_cluster else {client.primaries[0]: ALL_SLOTS}
     sections = ("server", "replication", "memory", "keyspace", "stats")
-    facts = {node: info(client, node, *sections) for node in owners}
-    room_bytes = [int(each.get("maxmemory", 0)) - int(each.get("used_memory", 0)) for each in facts.values()]
-    is_limited = all(int(each.get("maxmemory", 0)) for each in facts.values())
-    return State(
+    fields = {node: info(client, node, *sections) for node in owners}
+    free_bytes = [int(each.get("maxmemory", 0)) - int(each.get("used_memory", 0)) for each in fields.values()]
+    is_limited = all(int(each.get("maxmemory", 0)) for each in fields.values())
+    return TargetState(
         is_cluster=is_cluster,
-        keys=sum(sum(keys_by_database(each).values()) for each in facts.values()),
-        room_bytes=sum(room_bytes) if is_limited else None,
-        backlog_bytes=sum(map(_backlog_left_bytes, facts.values())),
-        policies=frozenset(each.get("maxmemory_policy", "") for each in facts.values()),
-        memories={
+        keys=sum(sum(keys_by_database(each).values()) for each in fields.values()),
+        free_bytes=sum(free_bytes) if is_limited else None,
+        backlog_bytes=sum(map(_backlog_headroom_bytes, fields.values())),
+        policies=frozenset(each.get("maxmemory_policy", "") for each in fields.values()),
+        datasets={
             # The replication ID changes when a replica is promoted, which may have lost the latest writes.
-            f"{each.get('run_id')} {each.get('master_replid')}": Memory(
+            f"{each.get('run_id')} {each.get('master_replid')}": PrimaryDataset(
                 owners[node], int(each.get("evicted_keys", 0))
             )
-            for node, each in facts.items()
+            for node, each in fields.items()
         },
     )
 
 
-def _backlog_left_bytes(facts: Mapping[str, str]) -> int:
+def _backlog_headroom_bytes(fields: Mapping[str, str]) -> int:
     """Return how many bytes a server's replication backlog can still grow."""
-    if facts.get("repl_backlog_active") != "1":
+    if fields.get("repl_backlog_active") != "1":
         return 0
-    return max(int(facts.get("repl_backlog_size", 0)) - int(facts.get("mem_replication_backlog", 0)), 0)
+    return max(int(fields.get("repl_backlog_size", 0)) - int(fields.get("mem_replication_backlog", 0)), 0)
 
 
-def check_fits(data: DataSet, state: State) -> None:
+def check_databases(data: DataSet, state: TargetState) -> None:
     """Raise TargetError if the data uses databases that the target does not have."""
     databases = {database for part in data.parts for database in part.databases}
-    if state.is_cluster and (others := sorted(databases - {0})):
+    if state.is_cluster and (other_databases := sorted(databases - {0})):
         raise TargetError(
-            f"the backup has keys in database {others[0]}, but a cluster only has database 0: use "
+            f"the backup has keys in database {other_databases[0]}, but a cluster only has database 0: use "
             "--plain-port or --to to choose a target with multiple databases"
         )
 
 
-def check_room(data: DataSet, state: State, share_alive: Callable[[float], float]) -> str:
+def check_capacity(data: DataSet, state: TargetState, unexpired_fraction: Callable[[float], float]) -> str:
     """Check the data against the target's memory limit; return a warning if the target will evict keys.
 
     Args:
         data: The data set to restore.
         state: The target. Its keys are assumed to be part of the data, as after an interrupted restore.
-        share_alive: Returns the fraction of the data that is still unexpired at a Unix time in milliseconds.
+        unexpired_fraction: Returns the fraction of the data that is still unexpired at a Unix time in milliseconds.
             It reads the dump files, so it is called only if the complete data set does not fit.
 
     Raises:
@@ -128,35 +128,35 @@ def check_room(data: DataSet, state: State, share_alive: Callable[[float], float
     """
     if not _shortage(data, state, 1.0):
         return ""
-    if not (shortage := _shortage(data, state, share_alive(clock.unix_ms()))):
+    if not (shortage := _shortage(data, state, unexpired_fraction(clock.unix_ms()))):
         return ""
     can_evict = bool(state.policies) and all(
         policy.startswith(("allkeys", "volatile")) for policy in state.policies
     )
     if can_evict and any(policy.startswith("volatile") for policy in state.policies):
         # These policies never evict keys without an expiry.
-        can_evict = not _shortage(data, state, share_alive(math.inf))
+        can_evict = not _shortage(data, state, unexpired_fraction(math.inf))
     if not can_evict:
         raise TargetFullError(f"the target is too small: {shortage}; raise maxmemory or add nodes")
     return f"the target will evict keys: {shortage}"
 
 
-def _shortage(data: DataSet, state: State, share: float) -> str:
-    """Describe the memory shortage for the fraction `share` of the data, or return "" if it may fit."""
-    missing = max(round(data.keys * share) - state.keys, 0)
-    if state.room_bytes is None or not missing:
+def _shortage(data: DataSet, state: TargetState, fraction: float) -> str:
+    """Describe the memory shortage for the fraction `fraction` of the data, or return "" if it may fit."""
+    missing = max(round(data.keys * fraction) - state.keys, 0)
+    if state.free_bytes is None or not missing:
         return ""
     data_bytes = sum(part.memory_bytes for part in data.parts) * missing // data.keys
     data_bytes += missing * TABLE_BYTES_PER_KEY
     # Each value is replicated in its RDB encoding, inside a RESTORE command.
     sent_bytes = sum(part.size_bytes for part in data.parts) * missing // data.keys
     backlog_bytes = min(state.backlog_bytes, sent_bytes + missing * COMMAND_BYTES_PER_KEY)
-    if data_bytes + backlog_bytes <= state.room_bytes * ESTIMATE_TOLERANCE:
+    if data_bytes + backlog_bytes <= state.free_bytes * ESTIMATE_TOLERANCE:
         return ""
     backlog = f" and up to {_mib(backlog_bytes)} of replication backlog" if backlog_bytes else ""
     return (
         f"the data needs about {_mib(data_bytes)}{backlog}, but maxmemory leaves only "
-        f"{_mib(max(state.room_bytes, 0))}"
+        f"{_mib(max(state.free_bytes, 0))}"
     )
 
 

@@ -10,10 +10,10 @@ from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import join_with_and
 from pycluster.transfer.backup.manifest import DataSet
-from pycluster.transfer.ends import End, ends_by_port
+from pycluster.transfer.ends import Endpoint, endpoints_by_port
 
 
-def chosen(data: Iterable[DataSet], only: Sequence[str]) -> list[DataSet]:
+def select_data_sets(data: Iterable[DataSet], only: Sequence[str]) -> list[DataSet]:
     """Return the data sets named in `only`, or all if it is empty. Raises InputError for an unknown name."""
     names = {each.name: each for each in data}
     for name in only:
@@ -24,7 +24,9 @@ def chosen(data: Iterable[DataSet], only: Sequence[str]) -> list[DataSet]:
     return [each for name, each in names.items() if not only or name in only]
 
 
-def places_in(path: Path, data: Sequence[DataSet], plain_port: int | None) -> list[tuple[DataSet, End]]:
+def resolve_targets(
+    path: Path, data: Sequence[DataSet], plain_port: int | None
+) -> list[tuple[DataSet, Endpoint]]:
     """Pair each data set with its endpoint in the cluster at `path`. Empty data sets need no endpoint.
 
     Raises InputError if a non-empty data set has no endpoint, or if there is nothing to restore.
@@ -34,18 +36,18 @@ def places_in(path: Path, data: Sequence[DataSet], plain_port: int | None) -> li
         if plain_port not in config.plain_ports:
             ports = join_with_and(list(map(str, config.plain_ports))) or "none"
             raise InputError(f"the cluster has no plain port {plain_port}; it has {ports}")
-        data = [attrs.evolve(the_only(data, f"port {plain_port}"), plain_port=plain_port)]
-    ends = ends_by_port(path)
-    if homeless := [each for each in data if each.plain_port not in ends and not each.is_empty]:
-        raise InputError(why_homeless(homeless, format_command("up", path)))
-    if not (places := [(each, ends[each.plain_port]) for each in data if each.plain_port in ends]):
+        data = [attrs.evolve(single_data_set(data, f"port {plain_port}"), plain_port=plain_port)]
+    endpoints = endpoints_by_port(path)
+    if unmapped := [each for each in data if each.plain_port not in endpoints and not each.is_empty]:
+        raise InputError(missing_target_message(unmapped, format_command("up", path)))
+    if not (targets := [(each, endpoints[each.plain_port]) for each in data if each.plain_port in endpoints]):
         raise InputError(
             f"there is nothing to restore: {join_with_and([each.name for each in data])} had no keys"
         )
-    return places
+    return targets
 
 
-def why_homeless(data: Sequence[DataSet], up: str) -> str:
+def missing_target_message(data: Sequence[DataSet], up: str) -> str:
     """Build the error for data sets that have no target in the cluster. ``up`` is the command to suggest."""
     if not all(each.plain_port for each in data):
         return "the backup has keys in slots, but this host has no node that serves slots"
@@ -64,12 +66,12 @@ def why_homeless(data: Sequence[DataSet], up: str) -> str:
     )
 
 
-def the_only(data: Sequence[DataSet], place: str) -> DataSet:
-    """Return the single data set to restore into `place`. Raises InputError if there are several."""
+def single_data_set(data: Sequence[DataSet], target_name: str) -> DataSet:
+    """Return the single data set to restore into `target_name`. Raises InputError if there are several."""
     if len(data) > 1:
         names = join_with_and([each.name for each in data])
         raise InputError(
             f"the backup has data sets {names}: pass a single --only to choose which one to restore "
-            f"into {place}"
+            f"into {target_name}"
         )
     return data[0]

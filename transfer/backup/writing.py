@@ -57,10 +57,10 @@ class BackupWriter(ABC):
     """The base class for backup destinations.
 
     Attributes:
-        is_one_stream: whether files must be written one at a time and cannot be rewritten.
+        is_sequential: whether files must be written one at a time and cannot be rewritten.
     """
 
-    is_one_stream: bool
+    is_sequential: bool
 
     def __init__(self) -> None:
         self._digests: dict[str, str] = {}
@@ -83,13 +83,13 @@ class BackupWriter(ABC):
         sums = "".join(f"{digest}  {name}\n" for name, digest in sorted(self._digests.items()))
         with self._open(SUMS_NAME) as output:
             output.write(sums.encode())
-        self._complete()
+        self._finalize()
 
     @abstractmethod
     def _open(self, name: str) -> AbstractContextManager[Output]: ...
 
     @abstractmethod
-    def _complete(self) -> None: ...
+    def _finalize(self) -> None: ...
 
 
 class FolderWriter(BackupWriter):
@@ -99,7 +99,7 @@ class FolderWriter(BackupWriter):
     replace: the `.partial` folder is then inside it, and the files are moved up with the manifest last.
     """
 
-    is_one_stream = False
+    is_sequential = False
 
     def __init__(self, path: Path) -> None:
         """Raise BackupError if `path` is already in use, or OSError if it is not writable."""
@@ -155,14 +155,14 @@ class FolderWriter(BackupWriter):
         try:
             # Chunks are large, so buffering would only add a copy.
             with os.fdopen(descriptor, "wb", buffering=0) as file:
-                yield _Uncached(_Whole(file), descriptor)
+                yield _Uncached(_WriteAll(file), descriptor)
                 os.fsync(descriptor)
         except BaseException:
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(name, dir_fd=folder)
             raise
 
-    def _complete(self) -> None:
+    def _finalize(self) -> None:
         if not self._folder.is_at_path():
             raise BackupError(f"{self._partial} was moved or replaced during the backup")
         if self._is_in_place:
@@ -189,19 +189,19 @@ def _has_trusted_owner(path: Path) -> bool:
 
 
 @attrs.define
-class _Whole:
+class _WriteAll:
     """Wraps an unbuffered file and retries short writes, which occur when the disk is nearly full.
 
-    Once ``is_over`` is set, writes are discarded.
+    Once ``is_discarding`` is set, writes are discarded.
     """
 
     _file: BinaryIO
-    is_over: bool = False
+    is_discarding: bool = False
 
     def write(self, data: memoryview | bytes) -> int:
         """Write all of `data`. Raises OSError."""
         view = memoryview(data)
-        while view and not self.is_over:
+        while view and not self.is_discarding:
             view = view[self._file.write(view) :]
         return len(data)
 
@@ -217,14 +217,14 @@ class _Uncached:
 
     _output: Output
     _descriptor: int
-    _fresh_bytes: int = 0
+    _cached_bytes: int = 0
 
     def write(self, data: memoryview | bytes) -> None:
         """Write all of `data`. Raises OSError."""
         self._output.write(data)
-        self._fresh_bytes += len(data)
-        if self._fresh_bytes >= RELEASE_EVERY_BYTES:
-            self._fresh_bytes = 0
+        self._cached_bytes += len(data)
+        if self._cached_bytes >= RELEASE_EVERY_BYTES:
+            self._cached_bytes = 0
             # Starts writeback of dirty pages and drops clean ones. The final fsync reports any I/O errors.
             with contextlib.suppress(OSError):
                 os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
@@ -233,11 +233,11 @@ class _Uncached:
 class StreamWriter(BackupWriter):
     """Writes an uncompressed zip archive to a non-seekable descriptor."""
 
-    is_one_stream = True
+    is_sequential = True
 
     def __init__(self, descriptor: int) -> None:
         super().__init__()
-        self._output = _Whole(open(descriptor, "wb", buffering=0, closefd=False))  # noqa: SIM115
+        self._output = _WriteAll(open(descriptor, "wb", buffering=0, closefd=False))  # noqa: SIM115
         self._archive = zipfile.ZipFile(cast("IO[bytes]", self._output), "w", zipfile.ZIP_STORED)
 
     def __enter__(self) -> "StreamWriter":
@@ -246,7 +246,7 @@ class StreamWriter(BackupWriter):
     def __exit__(self, *exc_info: object) -> None:
         # Discard the central directory that `close` writes, so that an incomplete archive does not look
         # valid.
-        self._output.is_over = True
+        self._output.is_discarding = True
         with contextlib.suppress(ValueError):
             self._archive.close()
 
@@ -257,5 +257,5 @@ class StreamWriter(BackupWriter):
         with self._archive.open(entry, "w", force_zip64=True) as file:
             yield file
 
-    def _complete(self) -> None:
+    def _finalize(self) -> None:
         self._archive.close()

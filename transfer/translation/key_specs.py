@@ -33,37 +33,37 @@ class KeySpec:
         return list(args[first : first + count * self.step : self.step])
 
 
-def read_specs(reply: Any) -> tuple[KeySpec, ...] | None:
+def parse_key_specs(reply: Any) -> tuple[KeySpec, ...] | None:
     """Parse a command's key specifications. Return None if there are none, or if any is unsupported."""
-    specs = tuple(map(_spec, reply))
+    specs = tuple(map(_parse_spec, reply))
     known = tuple(spec for spec in specs if spec is not None)
     return known if known and len(known) == len(specs) else None
 
 
-def _spec(reply: Any) -> KeySpec | None:
+def _parse_spec(reply: Any) -> KeySpec | None:
     begin, find = _fields(reply)["begin_search"], _fields(reply)["find_keys"]
-    begins, finds = _fields(begin), _fields(find)
-    where, how = _fields(begins["spec"]), _fields(finds["spec"])
-    if _word(begins["type"]) != "index" or how.get("limit", 0):
+    begin_search, find_keys = _fields(begin), _fields(find)
+    begin_spec, find_spec = _fields(begin_search["spec"]), _fields(find_keys["spec"])
+    if _decode(begin_search["type"]) != "index" or find_spec.get("limit", 0):
         return None
-    kind = _word(finds["type"])
+    kind = _decode(find_keys["type"])
     if kind not in ("range", "keynum"):
         return None
     return KeySpec(
-        begin=int(where["index"]),
+        begin=int(begin_spec["index"]),
         is_counted=kind == "keynum",
-        count_at=int(how.get("keynumidx", 0)),
-        first=int(how.get("firstkey", 0)),
-        last=int(how.get("lastkey", 0)),
-        step=max(int(how["keystep"]), 1),
+        count_at=int(find_spec.get("keynumidx", 0)),
+        first=int(find_spec.get("firstkey", 0)),
+        last=int(find_spec.get("lastkey", 0)),
+        step=max(int(find_spec["keystep"]), 1),
     )
 
 
 def _fields(reply: Any) -> dict[str, Any]:
     """Convert a RESP3 map, or its flat RESP2 form, to a dict."""
     pairs = reply.items() if isinstance(reply, dict) else zip(reply[::2], reply[1::2], strict=True)
-    return {_word(name): value for name, value in pairs}
+    return {_decode(name): value for name, value in pairs}
 
 
-def _word(word: bytes | str) -> str:
-    return word.decode() if isinstance(word, bytes) else word
+def _decode(value: bytes | str) -> str:
+    return value.decode() if isinstance(value, bytes) else value

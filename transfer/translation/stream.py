@@ -11,8 +11,8 @@ from pycluster.node._engine import RdbSplitter
 from pycluster.node.replication.handshake import SyncStart
 from pycluster.transfer.errors import SourceError
 
-HEAD_BYTES_MAX = 1_024
-MARK_BYTES = 40
+HEADER_BYTES_MAX = 1_024
+EOF_MARK_BYTES = 40
 
 
 @attrs.frozen
@@ -45,9 +45,9 @@ class SourceStream:
         self.snapshot_bytes = 0
         self.snapshot_bytes_total: int | None = None
         """The snapshot size, or None for a diskless sync, where it is not known in advance."""
-        self._head = bytearray()
-        self._in_head = start.full
-        self._mark = b""
+        self._header = bytearray()
+        self._in_header = start.full
+        self._eof_mark = b""
         self._tail = b""
         self._splitter = RdbSplitter()
         self._reader = hiredis.Reader()
@@ -62,7 +62,7 @@ class SourceStream:
         """Messages about the module data in the snapshot, which is skipped."""
         return self._splitter.warnings
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Prepare for a partial resync: discard any incomplete command, which the source will resend."""
         self.received_offset = self.offset
         self._reader = hiredis.Reader()
@@ -74,35 +74,35 @@ class SourceStream:
             SourceError: the stream is malformed or in an unsupported format.
         """
         items: list[KeyRecord | StreamCommand] = []
-        if self._in_head:
-            data = self._feed_head(data)
+        if self._in_header:
+            data = self._feed_header(data)
         if data and not self.snapshot_done:
             data = self._feed_snapshot(data, items)
         if data:
             self._feed_commands(data, items)
         return items
 
-    def _feed_head(self, data: bytes) -> bytes:
+    def _feed_header(self, data: bytes) -> bytes:
         """Parse the snapshot header, which gives its length or EOF marker. Return the remaining bytes."""
-        self._head += data
+        self._header += data
         # Leading newlines are keepalives, sent while the source prepares the snapshot.
-        line, found, rest = bytes(self._head).lstrip(b"\n").partition(b"\r\n")
+        line, found, rest = bytes(self._header).lstrip(b"\n").partition(b"\r\n")
         if not found:
-            if len(self._head) > HEAD_BYTES_MAX:
-                if self._head.strip(b"\n"):
+            if len(self._header) > HEADER_BYTES_MAX:
+                if self._header.strip(b"\n"):
                     raise SourceError(
-                        f"the source sent an invalid snapshot header: {bytes(self._head[:60])!r}"
+                        f"the source sent an invalid snapshot header: {bytes(self._header[:60])!r}"
                     )
-                self._head.clear()
+                self._header.clear()
             return b""
-        if line.startswith(b"$EOF:") and len(line) == 5 + MARK_BYTES:
-            self._mark = line[5:]
+        if line.startswith(b"$EOF:") and len(line) == 5 + EOF_MARK_BYTES:
+            self._eof_mark = line[5:]
         elif line.startswith(b"$") and line[1:].isdigit():
             self.snapshot_bytes_total = int(line[1:])
         else:
             raise SourceError(f"the source sent an invalid snapshot header: {line[:60]!r}")
-        self._in_head = False
-        self._head.clear()
+        self._in_header = False
+        self._header.clear()
         return rest
 
     def _feed_snapshot(self, data: bytes, items: list[KeyRecord | StreamCommand]) -> bytes:
@@ -117,18 +117,18 @@ class SourceStream:
                 return b""
             data = self._splitter.take_trailing_bytes()
             self.snapshot_bytes -= len(data)
-        if not self._mark:
+        if not self._eof_mark:
             if self.snapshot_bytes_total not in (None, self.snapshot_bytes):
                 raise SourceError("the source's snapshot does not have the announced length")
             self.snapshot_done = True
             return data
         self._tail += data
-        if len(self._tail) < MARK_BYTES:
+        if len(self._tail) < EOF_MARK_BYTES:
             return b""
-        if not self._tail.startswith(self._mark):
+        if not self._tail.startswith(self._eof_mark):
             raise SourceError("the source's snapshot does not end with the announced EOF marker")
         self.snapshot_done = True
-        data, self._tail = self._tail[MARK_BYTES:], b""
+        data, self._tail = self._tail[EOF_MARK_BYTES:], b""
         return data
 
     def _feed_commands(self, data: bytes, items: list[KeyRecord | StreamCommand]) -> None:

@@ -5,18 +5,18 @@ from collections.abc import Sequence
 import attrs
 
 from pycluster.cluster.slots import key_slot
-from pycluster.transfer.changes import Changes
+from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.errors import SourceError
-from pycluster.transfer.translation.commands import CommandTable, cut
+from pycluster.transfer.translation.commands import CommandTable, split_by_key
 from pycluster.transfer.translation.stream import KeyRecord, StreamCommand
-from pycluster.transfer.translation.vocabulary import Words, unexplained
+from pycluster.transfer.translation.vocabulary import CommandLookup, unknown_keys_error
 
-WHOLE_COMMANDS_MAX = 1_000
+TRANSACTION_COMMANDS_MAX = 1_000
 """Longer transactions are applied one command at a time."""
 
 # Ignored commands: link control and Pub/Sub, commands whose effects are replicated separately, and FUNCTION,
 # because functions are copied in one step at the end.
-_PASSED_OVER = frozenset(
+_IGNORED_COMMANDS = frozenset(
     (b"PING", b"REPLCONF", b"PUBLISH", b"SPUBLISH", b"SCRIPT", b"FUNCTION", b"PFCOUNT", b"CLUSTER")
 )
 _FLUSHES = frozenset((b"FLUSHALL", b"FLUSHDB"))
@@ -32,7 +32,7 @@ class Send:
 
 
 @attrs.frozen
-class Whole:
+class Transaction:
     """A transaction: commands on a single slot that are applied atomically."""
 
     sends: Sequence[Send]
@@ -49,10 +49,10 @@ class Flush:
 
 
 @attrs.frozen
-class AskKeys:
+class ResolveKeys:
     """A command whose keys must be resolved with COMMAND GETKEYS.
 
-    If the target can resolve them, :meth:`Translator.place` continues with those keys. Otherwise they are
+    If the target can resolve them, :meth:`Translator.route` continues with those keys. Otherwise they are
     queried from the source and marked dirty.
 
     Attributes:
@@ -64,7 +64,7 @@ class AskKeys:
     original: Sequence[bytes]
 
 
-Action = Send | Whole | Flush | AskKeys
+Action = Send | Transaction | Flush | ResolveKeys
 
 
 @attrs.define
@@ -77,14 +77,14 @@ class Translator:
 
     Attributes:
         table: The target's command table.
-        words: The source's command metadata.
+        source_commands: The source's command metadata.
         changes: The dirty and modified keys.
         may_flush: Whether this is the only source, so that its FLUSHALL applies to all keys.
     """
 
     table: CommandTable
-    words: Words
-    changes: Changes
+    source_commands: CommandLookup
+    changes: ChangeTracker
     may_flush: bool
     _db: int = 0
     _transaction: list[Action] | None = None
@@ -100,7 +100,7 @@ class Translator:
             # executed.
             self._transaction = None
             if item.db:
-                raise SourceError(not_database_0(item.db))
+                raise SourceError(nonzero_database_message(item.db))
             return [
                 Send(
                     (b"RESTORE", item.key, item.expiry_ms or 0, item.payload, b"REPLACE", b"ABSTTL"),
@@ -113,7 +113,7 @@ class Translator:
             return []
         if name == b"EXEC":
             actions, self._transaction = self._transaction or [], None
-            return _as_whole(actions)
+            return _as_transaction(actions)
         actions = self._actions(name, item)
         if self._transaction is None:
             return actions
@@ -124,24 +124,24 @@ class Translator:
         if name == b"SELECT":
             self._db = int(item.args[1])
             return []
-        means = self.words.find(item.args)
+        source_info = self.source_commands.find(item.args)
         args = item.args
-        if means is not None:
+        if source_info is not None:
             # The target knows the command by its original name, even if the source has renamed it.
-            name = means.name.split()[0]
+            name = source_info.name.split()[0]
             args = [name, *args[1:]]
         if name in _SLOT_FLUSHES or (name == b"CLUSTER" and args[1].upper() == b"FLUSHSLOT"):
-            self.changes.slots_emptied += 1
+            self.changes.slot_flushes += 1
             return []
         if name == b"RESTORE-ASKING" and not self._db:
             # The key migrated from another source primary, whose DEL may reach the target before or after
             # this command.
             self.changes.mark_dirty(args[1:2])
             return []
-        if name in _PASSED_OVER:
+        if name in _IGNORED_COMMANDS:
             return []
         if self._db or name in (b"SWAPDB", b"MOVE"):
-            raise SourceError(not_database_0(self._db or 1))
+            raise SourceError(nonzero_database_message(self._db or 1))
         if name in _FLUSHES:
             if not self.may_flush:
                 raise SourceError(
@@ -149,21 +149,21 @@ class Translator:
                 )
             self.changes.clear()
             return [Flush()]
-        known = self.table.find(args)
-        info = known or means
+        target_info = self.table.find(args)
+        info = target_info or source_info
         if info is None:
-            raise unexplained(item.args)
+            raise unknown_keys_error(item.args)
         keys = info.keys(args)
         if keys is None:
-            return [AskKeys(args if known else None, item.args)]
-        if not keys and means is not None and means.writes:
-            raise unexplained(item.args)
-        if known is None:
+            return [ResolveKeys(args if target_info else None, item.args)]
+        if not keys and source_info is not None and source_info.is_write:
+            raise unknown_keys_error(item.args)
+        if target_info is None:
             self.changes.mark_dirty(keys)
             return []
-        return self.place(args, keys)
+        return self.route(args, keys)
 
-    def place(self, args: Sequence[bytes], keys: Sequence[bytes]) -> list[Action]:
+    def route(self, args: Sequence[bytes], keys: Sequence[bytes]) -> list[Action]:
         """Return the actions for a command with known keys, splitting it or marking the keys dirty if
         necessary.
         """
@@ -171,11 +171,15 @@ class Translator:
             return []
         dirty = self.changes.dirty.intersection(keys)
         if len(keys) > 1:
-            pieces = cut(args)
-            if pieces is not None:
+            subcommands = split_by_key(args)
+            if subcommands is not None:
                 self.changes.mark_dirty(dirty)
                 self.changes.touch(key for key in keys if key not in dirty)
-                return [Send(piece, (piece[1],)) for piece in pieces if piece[1] not in dirty]
+                return [
+                    Send(subcommand, (subcommand[1],))
+                    for subcommand in subcommands
+                    if subcommand[1] not in dirty
+                ]
         if dirty or len(set(map(key_slot, keys))) > 1:
             self.changes.mark_dirty(keys)
             return []
@@ -183,16 +187,16 @@ class Translator:
         return [Send(args, keys)]
 
 
-def _as_whole(actions: list[Action]) -> list[Action]:
+def _as_transaction(actions: list[Action]) -> list[Action]:
     """Combine a transaction's actions into one if the target can execute them atomically."""
     sends = [action for action in actions if isinstance(action, Send)]
     slots = {key_slot(key) for send in sends for key in send.keys}
-    if len(sends) < len(actions) or not 1 < len(sends) <= WHOLE_COMMANDS_MAX or len(slots) > 1:
+    if len(sends) < len(actions) or not 1 < len(sends) <= TRANSACTION_COMMANDS_MAX or len(slots) > 1:
         return actions
-    return [Whole(sends)]
+    return [Transaction(sends)]
 
 
-def not_database_0(db: int) -> str:
+def nonzero_database_message(db: int) -> str:
     """Return the error message for data outside database 0."""
     return (
         f"the source has data in database {db}, but a cluster only has database 0: move or delete that "

@@ -5,7 +5,7 @@ from typing import Any, Protocol
 
 from pycluster.client import AsyncCluster, ResponseError
 from pycluster.transfer.errors import SourceError
-from pycluster.transfer.translation.commands import CommandInfo, CommandTable, infos
+from pycluster.transfer.translation.commands import CommandInfo, CommandTable, parse_command_entry
 
 TIMEOUT_S = 60.0
 """Generous, because a network failure that breaks the replication link also forces this connection to
@@ -13,14 +13,14 @@ reconnect.
 """
 
 
-class Words(Protocol):
+class CommandLookup(Protocol):
     """Looks up a source's command metadata."""
 
     def find(self, args: Sequence[bytes]) -> CommandInfo | None:
         """Return the source's metadata for this command, or None if the source does not know it."""
 
 
-class Vocabulary:
+class CommandCatalog:
     """Caches the source's command metadata, querying COMMAND INFO once per command name."""
 
     def __init__(self, source: AsyncCluster[bytes]) -> None:
@@ -28,7 +28,7 @@ class Vocabulary:
         # Maps the name used in the stream to the original name and the metadata.
         self._known: dict[bytes, tuple[bytes, CommandTable] | None] = {}
 
-    async def learn(self, commands: Iterable[Sequence[bytes]]) -> None:
+    async def prefetch(self, commands: Iterable[Sequence[bytes]]) -> None:
         """Fetch any missing metadata for `commands`, for use by :meth:`find`. Raises SourceError or
         ClusterError.
         """
@@ -42,7 +42,7 @@ class Vocabulary:
             entries = [None] * len(names)
         for name, entry in zip(names, entries, strict=True):
             try:
-                found = infos(entry) if entry else []
+                found = parse_command_entry(entry) if entry else []
             except ValueError as exc:
                 raise SourceError(f"cannot read the source's command metadata: {exc}") from exc
             table = CommandTable({command.name: command for command in found})
@@ -56,22 +56,24 @@ class Vocabulary:
     async def keys(self, args: Sequence[bytes]) -> list[bytes]:
         """Query the source for a command's keys. Raises SourceError or ClusterError."""
         try:
-            keys = keys_in(await self._source.execute("COMMAND", "GETKEYS", *args, timeout_s=TIMEOUT_S))
+            keys = parse_getkeys_reply(
+                await self._source.execute("COMMAND", "GETKEYS", *args, timeout_s=TIMEOUT_S)
+            )
         except ResponseError as exc:
-            keys = keys_in(exc)
+            keys = parse_getkeys_reply(exc)
         if keys is None:
-            raise unexplained(args)
+            raise unknown_keys_error(args)
         return keys
 
 
-def keys_in(reply: Any) -> list[bytes] | None:
+def parse_getkeys_reply(reply: Any) -> list[bytes] | None:
     """Return the keys in a COMMAND GETKEYS reply, or None if the server does not know the command."""
     if isinstance(reply, ResponseError):
         return [] if "no key arguments" in reply.message else None
     return list(reply)
 
 
-def unexplained(args: Sequence[bytes]) -> SourceError:
+def unknown_keys_error(args: Sequence[bytes]) -> SourceError:
     """Return the error for a command whose keys cannot be determined."""
     name = args[0][:60].decode("utf-8", "backslashreplace")
     return SourceError(

@@ -114,4 +114,4 @@ def test_config_unset_uncovers_no_policy_that_evicts_jobs(tmp_path: Path) -> Non
 def test_the_policy_of_a_backup_is_not_for_other_ports(tmp_path: Path) -> None:
     ClusterDirectory(tmp_path).write(make(None, {}))
     with pytest.raises(InputError, match="port 6379 would begin to evict"):
-        cluster_changes.check_change(tmp_path, Settings(shared=LRU))
+        cluster_changes.check_settings_change(tmp_path, Settings(shared=LRU))

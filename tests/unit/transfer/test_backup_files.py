@@ -49,7 +49,7 @@ def archive(tmp_path: Path) -> Path:
 def check(place: str, stream: bytes = b"") -> Manifest:
     with open_backup(place, io.BytesIO(stream)) as backup:
         backup.check()
-        assert b"".join(backup.pieces("slots-0-16383.rdb")) == CONTENT
+        assert b"".join(backup.chunks("slots-0-16383.rdb")) == CONTENT
         return backup.manifest
 
 
@@ -350,7 +350,7 @@ def test_bare_dump_can_be_read_repeatedly_from_a_stream(eof_mark: bytes) -> None
         backup.check()
         [part] = backup.manifest.data[0].parts
         assert (part.keys, part.databases) == (1, (3,))
-        assert b"".join(backup.pieces(part.file)) == DUMP + eof_mark
+        assert b"".join(backup.chunks(part.file)) == DUMP + eof_mark
 
 
 @pytest.mark.parametrize(

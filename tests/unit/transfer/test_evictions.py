@@ -3,7 +3,7 @@
 import pytest
 
 from pycluster.supervisor.plan.up_options import UpOptions
-from pycluster.transfer.backup.evictions import why_exposed
+from pycluster.transfer.backup.evictions import eviction_exposure_error
 
 POLICY, PROTECT = "maxmemory-policy", "eviction-protect"
 LRU = {POLICY: "allkeys-lru"}
@@ -29,4 +29,4 @@ def test_keys_are_exposed_by_settings_that_evict_more_kinds_of_them(
     port: int, old: dict[str, str], running: str, new: dict[str, str], is_exposed: bool
 ) -> None:
     before, after = (UpOptions(plain_ports=(6379,), settings=each).new_config() for each in (old, new))
-    assert bool(why_exposed(before, after, port, running)) == is_exposed
+    assert bool(eviction_exposure_error(before, after, port, running)) == is_exposed

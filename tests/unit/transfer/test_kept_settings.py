@@ -4,9 +4,9 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, Cluster
 from pycluster.supervisor.settings.settings import STOP_WRITES
 from pycluster.transfer.backup.kept_settings import (
     Settings,
-    describe_wanted,
+    describe_changes,
     differing_settings,
-    lasting_settings,
+    portable_settings,
 )
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 
@@ -21,7 +21,7 @@ def cluster(given: dict[str, str], common: dict[str, str] | None = None) -> Clus
 
 
 def wanted(source: ClusterConfig, target: ClusterConfig, *data: DataSet) -> Settings:
-    settings = lasting_settings(source)
+    settings = portable_settings(source)
     manifest = Manifest(release="", unix_ms=0, source="", data=data, settings=settings, cache=source.cache)
     return differing_settings(target, manifest, data)
 
@@ -32,15 +32,15 @@ def restored(source: ClusterConfig, target: ClusterConfig) -> ClusterConfig:
 
 
 def test_what_config_set_gives_in_place_of_a_default_is_kept() -> None:
-    assert lasting_settings(cluster({})) == {}
-    assert lasting_settings(cluster({}, {"save": "900 1"})) == {"save": "900 1", STOP_WRITES: "yes"}
-    assert lasting_settings(cluster({}, {STOP_WRITES: "yes"})) == {STOP_WRITES: "yes"}
+    assert portable_settings(cluster({})) == {}
+    assert portable_settings(cluster({}, {"save": "900 1"})) == {"save": "900 1", STOP_WRITES: "yes"}
+    assert portable_settings(cluster({}, {STOP_WRITES: "yes"})) == {STOP_WRITES: "yes"}
 
 
 def test_only_secrets_and_what_belongs_to_one_host_are_left_out() -> None:
     kept = {"rdb-del-sync-files": "yes", "import-mode": "no", "max-new-tls-connections-per-cycle": "2"}
     names = ("requirepass", "tls-key-file-pass", "aclfile", "cluster-config-file", "availability-zone")
-    assert lasting_settings(cluster(kept | dict.fromkeys(names, "x"))) == kept
+    assert portable_settings(cluster(kept | dict.fromkeys(names, "x"))) == kept
 
 
 def test_a_setting_that_both_have_does_not_change_along_with_another() -> None:
@@ -60,10 +60,10 @@ def test_a_dry_run_names_each_change_with_both_values() -> None:
     target = cluster({}, {"timeout": "5"}).with_cache("64mb")
     port = DataSet(plain_port=6379, parts=(), settings={"maxmemory": "20mb"})
     settings = wanted(cluster({"timeout": "77", "maxmemory": "80mb"}, {}), target, port)
-    assert sorted(describe_wanted(target, settings)) == [
+    assert sorted(describe_changes(target, settings)) == [
         "cache would be none, is 64mb",
         "maxmemory of port 6379 would be 20mb",
         "maxmemory would be 80mb",
         "timeout would be 77, is 5",
     ]
-    assert describe_wanted(target, wanted(target, target)) == []
+    assert describe_changes(target, wanted(target, target)) == []

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pycluster.transfer.payloads import for_old_servers
+from pycluster.transfer.payloads import lower_rdb_version
 
 
 def payload(kind: int, value: bytes, version: int) -> bytes:
@@ -24,14 +24,14 @@ def test_the_checksum_is_that_of_redis():
 @pytest.mark.parametrize(("kind", "first"), [(0, 9), (15, 9), (16, 10), (19, 10), (20, 11), (21, 11)])
 @pytest.mark.parametrize("version", [12, 80])
 def test_a_value_has_the_version_that_brought_its_type(kind: int, first: int, version: int):
-    assert for_old_servers(payload(kind, b"value", version)) == payload(kind, b"value", first)
+    assert lower_rdb_version(payload(kind, b"value", version)) == payload(kind, b"value", first)
 
 
 def test_what_stands_behind_a_string_stays():
     # There the engine has what memcached's protocol keeps beside a value.
-    assert for_old_servers(payload(0, b"\x01v\xfamore", 12)) == payload(0, b"\x01v\xfamore", 9)
+    assert lower_rdb_version(payload(0, b"\x01v\xfamore", 12)) == payload(0, b"\x01v\xfamore", 9)
 
 
 def test_other_payloads_stay():
     for kept in (payload(0, b"value", 6), payload(25, b"value", 12), payload(22, b"value", 80)):
-        assert for_old_servers(kept) is kept
+        assert lower_rdb_version(kept) is kept

@@ -2,9 +2,9 @@
 
 import attrs
 
-from pycluster.transfer.progress import Rate, State, describe
+from pycluster.transfer.progress import ProgressState, RateMeter, format_progress
 
-STATE = State(
+STATE = ProgressState(
     copying=True,
     keys=5,
     keys_total=20,
@@ -17,20 +17,22 @@ STATE = State(
 
 
 def test_a_rate_is_that_of_the_last_moments() -> None:
-    rate = Rate()
+    rate = RateMeter()
     assert rate.update(0, now_ms=0) == 0
     assert rate.update(1_000, now_ms=500) == 2_000
     assert rate.update(1_000, now_ms=4_000) == 0
 
 
 def test_a_rate_after_a_long_silence_is_that_of_the_silence() -> None:
-    rate = Rate()
+    rate = RateMeter()
     rate.update(0, now_ms=0)
     assert rate.update(20_000, now_ms=10_000) == 2_000
 
 
 def test_a_slow_copy_is_not_said_to_stand_still() -> None:
-    assert describe(STATE, 40_000) == "5 of 20 keys, 40 kB/s"
-    assert describe(STATE, 2_340_000) == "5 of 20 keys, 2.3 MB/s"
+    assert format_progress(STATE, 40_000) == "5 of 20 keys, 40 kB/s"
+    assert format_progress(STATE, 2_340_000) == "5 of 20 keys, 2.3 MB/s"
     following = attrs.evolve(STATE, copying=False, dirty_keys=2)
-    assert describe(following, 0) == "5 keys, 3 compared, 7 changes, 9 bytes behind, 2 keys copied again"
+    assert (
+        format_progress(following, 0) == "5 keys, 3 compared, 7 changes, 9 bytes behind, 2 keys copied again"
+    )

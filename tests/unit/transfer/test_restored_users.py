@@ -1,6 +1,6 @@
 """Which users of a backup a cluster gets."""
 
-from pycluster.transfer.backup.belongings import wanted_users
+from pycluster.transfer.backup.belongings import users_to_restore
 
 OPEN = "user default on nopass ~* &* +@all"
 CLOSED = "user default on #1234 ~* &* +@all"
@@ -9,7 +9,7 @@ OTHER_ADA = "user ada on #9999 ~* resetchannels -@all +get"
 
 
 def wanted(backup: list[str], there: list[str], *, replace: bool = False, is_new: bool = True) -> list[str]:
-    return ["user " + line for line in wanted_users(backup, there, replace=replace, is_new=is_new)]
+    return ["user " + line for line in users_to_restore(backup, there, replace=replace, is_new=is_new)]
 
 
 def test_a_new_cluster_gets_all_users():

@@ -7,12 +7,12 @@ import pytest
 
 from pycluster.client import ResponseError
 from pycluster.client.errors import error_from_reply
-from pycluster.transfer.changes import Changes
+from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.errors import TargetError
 from pycluster.transfer.sink import FAILED_BATCHES_MAX, Sink
 from pycluster.transfer.translation.commands import CommandTable
 from pycluster.transfer.translation.translate import Send, Translator
-from pycluster.transfer.translation.vocabulary import Vocabulary
+from pycluster.transfer.translation.vocabulary import CommandCatalog
 
 
 class RefusingCluster:
@@ -33,16 +33,16 @@ class RefusingCluster:
         return [error_from_reply(self._error)] * count
 
 
-async def refused(error: str) -> Changes:
+async def refused(error: str) -> ChangeTracker:
     """What is known of the keys of many small batches that are all refused."""
     cluster: Any = RefusingCluster(error)
-    vocabulary = Vocabulary(cluster)
-    sink, changes = Sink(cluster, vocabulary), Changes()
+    vocabulary = CommandCatalog(cluster)
+    sink, changes = Sink(cluster, vocabulary), ChangeTracker()
     translator = Translator(CommandTable({}), vocabulary, changes, may_flush=True)
     for number in range(3 * FAILED_BATCHES_MAX):
         key = b"key:%d" % number
         actions: Sequence[Send] = [Send((b"SET", key, b"v", b"LATER"), (key,))]
-        await sink.carry_out(actions, translator)
+        await sink.apply(actions, translator)
     return changes
 
 

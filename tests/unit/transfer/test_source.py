@@ -127,7 +127,7 @@ async def test_a_source_that_saves_is_waited_for_as_long_as_it_gives_signs_of_li
     async def save(stream: trio.SocketStream) -> None:
         for _ in range(3):
             await trio.testing.wait_all_tasks_blocked(0.01)
-            mock_clock.jump(0.7 * source_module.SILENCE_MAX_S)
+            mock_clock.jump(0.7 * source_module.READ_TIMEOUT_S)
             await stream.send_all(b"\n")
 
     async def serve(stream: trio.SocketStream) -> None:

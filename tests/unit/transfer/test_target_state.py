@@ -6,21 +6,23 @@ import attrs
 import pytest
 
 from pycluster.transfer.backup.manifest import DataSet, Part
-from pycluster.transfer.backup.target_state import Memory, State, check_room
+from pycluster.transfer.backup.target_state import PrimaryDataset, TargetState, check_capacity
 from pycluster.transfer.errors import TargetError
 
 MIB = 1 << 20
 DATA = DataSet(parts=(Part(file="server.rdb", keys=12_000, memory_bytes=12 * MIB, size_bytes=12 * MIB),))
 
 
-def state(*, keys: int = 0, room: int | None = None, backlog: int = 0, **memories: Memory) -> State:
+def state(
+    *, keys: int = 0, room: int | None = None, backlog: int = 0, **memories: PrimaryDataset
+) -> TargetState:
     room_bytes = None if room is None else room * MIB
-    return State(
+    return TargetState(
         is_cluster=True,
         keys=keys,
-        room_bytes=room_bytes,
+        free_bytes=room_bytes,
         backlog_bytes=backlog * MIB,
-        memories=memories,
+        datasets=memories,
     )
 
 
@@ -29,11 +31,11 @@ def all_alive(_unix_ms: float) -> float:
 
 
 def test_data_that_filled_a_server_fits_into_the_same_memory():
-    assert check_room(DATA, state(room=12), all_alive) == ""
+    assert check_capacity(DATA, state(room=12), all_alive) == ""
 
 
 def test_expired_keys_need_no_memory():
-    assert check_room(DATA, state(room=4), lambda _unix_ms: 0.25) == ""
+    assert check_capacity(DATA, state(room=4), lambda _unix_ms: 0.25) == ""
 
 
 @pytest.mark.parametrize(
@@ -52,32 +54,32 @@ def test_small_target_is_accepted_only_if_it_can_evict_enough(policies, persiste
 
     target = attrs.evolve(state(room=4), policies=frozenset(policies))
     if is_accepted:
-        assert "will evict" in check_room(DATA, target, share_alive)
+        assert "will evict" in check_capacity(DATA, target, share_alive)
     else:
         with pytest.raises(TargetError, match="too small"):
-            check_room(DATA, target, share_alive)
+            check_capacity(DATA, target, share_alive)
 
 
 def test_a_target_needs_room_for_its_replication_backlog_too():
-    check_room(DATA, state(room=13), all_alive)
-    check_room(DATA, state(backlog=20), all_alive)
-    check_room(DATA, state(room=26, backlog=20), all_alive)
+    check_capacity(DATA, state(room=13), all_alive)
+    check_capacity(DATA, state(backlog=20), all_alive)
+    check_capacity(DATA, state(room=26, backlog=20), all_alive)
     with pytest.raises(TargetError, match=r"12\.1 MiB and up to 10\.0 MiB of replication backlog"):
-        check_room(DATA, state(room=20, backlog=10), all_alive)
+        check_capacity(DATA, state(room=20, backlog=10), all_alive)
 
 
 def test_what_is_missing_needs_less_room():
-    check_room(DATA, state(room=4, keys=9_000), all_alive)
+    check_capacity(DATA, state(room=4, keys=9_000), all_alive)
     with pytest.raises(TargetError):
-        check_room(DATA, state(room=4, keys=6_000), all_alive)
+        check_capacity(DATA, state(room=4, keys=6_000), all_alive)
 
 
 def test_slots_that_another_memory_has_now_may_have_lost_keys():
-    before = state(a=Memory(0b0011), b=Memory(0b1100))
-    assert state(a=Memory(0b0111), b=Memory(0b1000)).lost_slots(before) == 0
-    assert state(a=Memory(0b0011), c=Memory(0b1100)).lost_slots(before) == 0b1100
+    before = state(a=PrimaryDataset(0b0011), b=PrimaryDataset(0b1100))
+    assert state(a=PrimaryDataset(0b0111), b=PrimaryDataset(0b1000)).lost_slots(before) == 0
+    assert state(a=PrimaryDataset(0b0011), c=PrimaryDataset(0b1100)).lost_slots(before) == 0b1100
 
 
 def test_evicted_keys_count_from_the_beginning_or_the_start_of_a_server():
-    before = state(a=Memory(1, evicted=5), b=Memory(2, evicted=7))
-    assert state(a=Memory(1, evicted=6), c=Memory(2, evicted=3)).evicted_since(before) == 4
+    before = state(a=PrimaryDataset(1, evicted=5), b=PrimaryDataset(2, evicted=7))
+    assert state(a=PrimaryDataset(1, evicted=6), c=PrimaryDataset(2, evicted=3)).evicted_since(before) == 4

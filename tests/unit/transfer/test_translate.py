@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
-from pycluster.transfer.changes import Changes
+from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.translation.commands import CommandInfo, CommandTable
 from pycluster.transfer.translation.stream import KeyRecord, StreamCommand
-from pycluster.transfer.translation.translate import AskKeys, Flush, Send, Translator, Whole
+from pycluster.transfer.translation.translate import Flush, ResolveKeys, Send, Transaction, Translator
 
 
 def entry(
@@ -18,7 +18,7 @@ def entry(
     return [name.encode(), -1, list(flags), first, last, step, [], [], [], list(subcommands)]
 
 
-TABLE = CommandTable.of(
+TABLE = CommandTable.from_reply(
     [
         entry("set", 1, 1, 1),
         entry("del", 1, -1, 1),
@@ -33,7 +33,7 @@ TABLE = CommandTable.of(
 
 
 # What a source knows beside that, and what it calls otherwise.
-SOURCE_TABLE = CommandTable.of(
+SOURCE_TABLE = CommandTable.from_reply(
     [
         entry("set", 1, 1, 1, b"write"),
         entry("lpushex", 1, 1, 1, b"write"),
@@ -54,7 +54,7 @@ class SourceWords:
 
 @pytest.fixture
 def translator() -> Translator:
-    return Translator(TABLE, SourceWords(), Changes(), may_flush=True)
+    return Translator(TABLE, SourceWords(), ChangeTracker(), may_flush=True)
 
 
 def command(text: str) -> StreamCommand:
@@ -109,9 +109,9 @@ def test_keys_of_a_command_that_no_cluster_can_do_are_left_for_the_end(translato
 
 def test_keys_that_only_a_server_knows_are_asked_for(translator: Translator) -> None:
     args = command("ZUNIONSTORE d 1 s").args
-    assert translator.translate(command("ZUNIONSTORE d 1 s")) == [AskKeys(args, args)]
-    assert translator.place(args, [b"{d}1", b"d"]) == [Send(args, [b"{d}1", b"d"])]
-    assert translator.place(args, [b"d", b"s"]) == []
+    assert translator.translate(command("ZUNIONSTORE d 1 s")) == [ResolveKeys(args, args)]
+    assert translator.route(args, [b"{d}1", b"d"]) == [Send(args, [b"{d}1", b"d"])]
+    assert translator.route(args, [b"d", b"s"]) == []
     assert translator.changes.dirty == {b"d", b"s"}
 
 
@@ -126,7 +126,7 @@ def test_keys_of_commands_that_the_cluster_does_not_know_are_copied(translator: 
     assert translator.translate(command("XGROUP RENAME s old new")) == []
     assert translator.changes.stale == {b"k", b"s"}
     args = command("ZMERGE 2 a b").args
-    assert translator.translate(command("ZMERGE 2 a b")) == [AskKeys(None, args)]
+    assert translator.translate(command("ZMERGE 2 a b")) == [ResolveKeys(None, args)]
     assert translator.changes.take_stale() == [b"k", b"s"]
     # They stay as they are until they change again.
     assert translator.translate(command("SET s v")) == []
@@ -136,7 +136,7 @@ def test_keys_of_commands_that_the_cluster_does_not_know_are_copied(translator: 
 @pytest.mark.parametrize("text", ["CLUSTER FLUSHSLOT 5 ASYNC", "TRIMSLOTS RANGES 1 0 5"])
 def test_slots_that_are_emptied_are_remembered(translator: Translator, text: str) -> None:
     assert translator.translate(command(text)) == []
-    assert translator.changes.slots_emptied == 1
+    assert translator.changes.slot_flushes == 1
 
 
 @pytest.mark.parametrize("text", ["COMPACT all", "RIDDLE k v"])
@@ -160,7 +160,7 @@ def test_keys_behind_their_number_are_found_by_the_commands_specification(is_res
         spec(1, b"range", lastkey=0, keystep=1, limit=0),
         spec(2, b"keynum", keynumidx=0, firstkey=1, keystep=1),
     ]
-    info = CommandTable.of([union]).find([b"ZUNIONSTORE"])
+    info = CommandTable.from_reply([union]).find([b"ZUNIONSTORE"])
     assert info is not None
     assert info.keys(command("ZUNIONSTORE d 2 a b WEIGHTS 1 2").args) == [b"d", b"a", b"b"]
     assert info.keys(command("ZUNIONSTORE d many a").args) is None
@@ -172,7 +172,7 @@ def test_keys_behind_their_number_are_found_by_the_commands_specification(is_res
             find_keys=reply(type=b"unknown", spec=reply()),
         )
     )
-    info = CommandTable.of([union]).find([b"ZUNIONSTORE"])
+    info = CommandTable.from_reply([union]).find([b"ZUNIONSTORE"])
     assert info is not None
     assert info.keys(command("ZUNIONSTORE d 1 a").args) is None
 
@@ -187,7 +187,7 @@ def test_what_a_cluster_cannot_have_ends_the_import(translator: Translator) -> N
     with pytest.raises(SourceError, match="database 3"):
         translator.translate(KeyRecord(3, b"k", None, b""))
     with pytest.raises(SourceError, match="emptied by FLUSHDB"):
-        Translator(TABLE, SourceWords(), Changes(), may_flush=False).translate(command("FLUSHDB"))
+        Translator(TABLE, SourceWords(), ChangeTracker(), may_flush=False).translate(command("FLUSHDB"))
     translator.translate(command("SELECT 2"))
     assert translator.translate(command("PING")) == []
     with pytest.raises(SourceError, match="database 2"):
@@ -196,7 +196,7 @@ def test_what_a_cluster_cannot_have_ends_the_import(translator: Translator) -> N
 
 def test_a_reply_that_is_no_table_is_refused() -> None:
     with pytest.raises(ValueError, match="COMMAND"):
-        CommandTable.of([[b"set"]])
+        CommandTable.from_reply([[b"set"]])
 
 
 def test_a_transaction_stays_whole_where_its_keys_share_a_slot(translator: Translator) -> None:
@@ -204,7 +204,7 @@ def test_a_transaction_stays_whole_where_its_keys_share_a_slot(translator: Trans
         return [action for line in lines for action in translator.translate(command(line))]
 
     (whole,) = run("MULTI", "SET {a}1 v", "DEL {a}2", "EXEC")
-    assert isinstance(whole, Whole)
+    assert isinstance(whole, Transaction)
     assert (sent(whole.sends), whole.keys) == (["SET {a}1 v", "DEL {a}2"], [b"{a}1", b"{a}2"])
     assert sent(run("MULTI", "SET a v", "SET b v", "EXEC")) == ["SET a v", "SET b v"]
     assert sent(run("MULTI", "SET a v", "EXEC")) == ["SET a v"]
