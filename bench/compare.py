@@ -8,7 +8,7 @@ from rich.console import Console
 from rich.markup import escape
 
 from pycluster.bench import results, servers
-from pycluster.bench.rows.kinds import (
+from pycluster.bench.definitions.kinds import (
     Advice,
     AnyBenchmark,
     ClosedLoop,
@@ -24,7 +24,7 @@ from pycluster.bench.rows.kinds import (
     RollingRestart,
     SyncReplication,
 )
-from pycluster.bench.rows.table import BENCHMARKS, select_benchmarks
+from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
 from pycluster.bench.runners.measure import Cores, choose_cores, measure
 from pycluster.bench.servers import ServerKind
 

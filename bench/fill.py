@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 
 from pycluster.bench import _loadgen
-from pycluster.bench.rows.kinds import Command, Dataset
+from pycluster.bench.definitions.kinds import Command, Dataset
 from pycluster.bench.servers import BenchError
 from pycluster.bench.wire import Connection, encode
 

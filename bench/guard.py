@@ -12,8 +12,8 @@ import attrs
 import click
 
 from pycluster.bench.compare import UnknownRowError
-from pycluster.bench.rows.kinds import ClosedLoop, RequestLoad
-from pycluster.bench.rows.table import BENCHMARKS, select_benchmarks
+from pycluster.bench.definitions.kinds import ClosedLoop, RequestLoad
+from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
 from pycluster.bench.runners.measure import Cores, Measurements, choose_cores, measure_running, start_server
 from pycluster.bench.servers import BenchError, ServerKind, send_inline, server_kind
 from pycluster.runtime import clock

@@ -10,7 +10,7 @@ from typing import Literal, Self, TypeAlias
 import attrs
 from rich.table import Table
 
-from pycluster.bench.rows.kinds import Benchmark, Metric
+from pycluster.bench.definitions.kinds import Benchmark, Metric
 from pycluster.bench.runners.measure import Measurements
 from pycluster.runtime import clock
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 import hiredis
 
-from pycluster.bench.rows.kinds import Command
+from pycluster.bench.definitions.kinds import Command
 from pycluster.bench.servers import BenchError
 
 READ_BYTES = 1 << 20

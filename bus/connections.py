@@ -9,19 +9,21 @@ from pycluster.bus.hosts import Peers
 from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.stream import PeerStream
 from pycluster.bus.pubsub.hub import Frames, PubSubHub
-from pycluster.bus.requests.conversations import SessionManager, reply_sender
-from pycluster.bus.requests.host_release import remove_host
+from pycluster.bus.requests.host_removal import remove_host
 from pycluster.bus.requests.member_handler import MemberHandler
 from pycluster.bus.requests.node_links import NodeLinks
-from pycluster.bus.requests.question_handler import HostQueryHandler
+from pycluster.bus.requests.node_requests import handle_switchover, move
+from pycluster.bus.requests.query_handler import HostQueryHandler
 from pycluster.bus.requests.request_handler import Request, Session
-from pycluster.bus.requests.run_requests import handle_switchover, move
+from pycluster.bus.requests.sessions import SessionManager, reply_sender
 from pycluster.bus.requests.settings_handler import stream_settings
 from pycluster.bus.runner.runner import HostRunner
-from pycluster.cluster.care.charter_view import unavailable_shards
-from pycluster.cluster.care.replication_report import acknowledgement_waits, replication_stalls
-from pycluster.cluster.charter.charter import HostId, Incarnation
+from pycluster.cluster.controller.replication_report import acknowledgement_waits, replication_stalls
+from pycluster.cluster.controller.view_builder import unavailable_shards
 from pycluster.cluster.host import Host
+from pycluster.cluster.map.cluster_map import HostId, Incarnation
+from pycluster.cluster.messages.host_requests import ExecRequest, HostRequest
+from pycluster.cluster.messages.incarnations import MoveRequest, SwitchoverRequest
 from pycluster.cluster.messages.local import (
     BusStatus,
     BusStatusRequest,
@@ -33,16 +35,14 @@ from pycluster.cluster.messages.local import (
     decode,
     encode,
 )
-from pycluster.cluster.messages.members import (
+from pycluster.cluster.messages.membership import (
     AddNodesRequest,
     MembershipReply,
     MembershipRequest,
     MoveReplica,
     RemoveHostRequest,
 )
-from pycluster.cluster.messages.questions import ExecRequest, HostRequest
 from pycluster.cluster.messages.requests import RequestDone
-from pycluster.cluster.messages.runs import MoveRequest, SwitchoverRequest
 from pycluster.cluster.messages.settings import WatchSettings
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
 from pycluster.cluster.view import UnknownNodeError

@@ -6,20 +6,20 @@ from functools import partial
 
 import trio
 
-from pycluster.bus.peers.guests import PasswordAuthenticator
 from pycluster.bus.peers.handshake import VERSION_CHARS_MAX, PeerError, PeerIdentity
 from pycluster.bus.peers.links import Address, PeerLinks
-from pycluster.bus.peers.reception import PeerListener
+from pycluster.bus.peers.listener import PeerListener
+from pycluster.bus.peers.password_auth import PasswordAuthenticator
 from pycluster.bus.peers.stream import PeerStream, call
 from pycluster.bus.peers.tls import HostTls
 from pycluster.bus.pubsub.hosts import PubSubBridge, PubSubRequest
 from pycluster.bus.pubsub.hub import PubSubHub
 from pycluster.bus.requests.forwarding import RequestOrigin
-from pycluster.bus.requests.host_handler import HostRequest, JoinHandler
+from pycluster.bus.requests.join_handler import HostRequest, JoinHandler
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.bus.spec import BusSpec
-from pycluster.cluster.charter.charter import HostId, Incarnation
-from pycluster.cluster.charter.host_changes import ChangeHostAddress
+from pycluster.cluster.map.cluster_map import HostId, Incarnation
+from pycluster.cluster.map.host_changes import ChangeHostAddress
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.peers import (
     MESSAGE_SET_REVISION,
@@ -32,8 +32,8 @@ from pycluster.cluster.messages.peers import (
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime import clock
 from pycluster.runtime.limited_log import LimitedLog
-from pycluster.runtime.listening import listen_at
 from pycluster.runtime.release import VERSION
+from pycluster.runtime.trio_listeners import listen_at
 
 log = logging.getLogger(__name__)
 

@@ -16,16 +16,16 @@ import trio
 
 from pycluster.bus.connections import Bus
 from pycluster.bus.hosts import Peers
-from pycluster.bus.plain.reception import LoadingResponder
+from pycluster.bus.plain.loading_responder import LoadingResponder
 from pycluster.bus.plain.relay import RelayRouteSender
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.bus.runner.shared_lease import SharedLease, host_display_name
 from pycluster.bus.spec import NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN, BusSpec
+from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.host import Host
-from pycluster.cluster.messages.questions import ExecRequest
+from pycluster.cluster.messages.host_requests import ExecRequest
 from pycluster.cluster.rules import FailoverRules
-from pycluster.cluster.votes.memory import PersistentState
-from pycluster.files.first_state import STATE_NAME
+from pycluster.files.initial_state import STATE_NAME
 from pycluster.files.lease_page import PAGE_NAME, LeasePage, remove_page
 from pycluster.files.state_file import StateFile, load
 from pycluster.files.state_format import StateFileError, to_persistent_state

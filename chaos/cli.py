@@ -14,9 +14,9 @@ from pycluster.chaos import faults as process_faults
 from pycluster.chaos import host_faults, host_scenarios, scenarios, stale_reads
 from pycluster.chaos.counterexample import format_counterexample
 from pycluster.chaos.history import NEVER, write_history
-from pycluster.chaos.picture import to_html
-from pycluster.chaos.play import HOST_PROBE_FAULTS, HOST_PROBE_SCENARIOS, run_on_hosts, run_on_one_host
+from pycluster.chaos.html_report import to_html
 from pycluster.chaos.run import Outcome, Plan
+from pycluster.chaos.runner import HOST_PROBE_FAULTS, HOST_PROBE_SCENARIOS, run_on_hosts, run_on_one_host
 from pycluster.chaos.scenarios import SkippedError, UnexpectedError
 from pycluster.chaos.timeline import Event, RecoveryTimeoutError
 from pycluster.chaos.verdict import Verdict

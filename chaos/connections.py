@@ -6,8 +6,8 @@ from contextlib import contextmanager
 
 import hiredis
 
-from pycluster.supervisor.links.node_login import log_in_blocking
-from pycluster.supervisor.links.probe import RECEIVE_BYTES, Target
+from pycluster.supervisor.connections.node_login import log_in_blocking
+from pycluster.supervisor.connections.probe import RECEIVE_BYTES, Target
 from pycluster.supervisor.report.node_replies import pack_command
 
 REPLY_BYTES_MAX = 64 * 1024

@@ -14,7 +14,7 @@ from pycluster.chaos.history import Transaction
 from pycluster.chaos.scenarios import keys_in
 from pycluster.chaos.topology import Endpoint, PortKind, Topology
 from pycluster.chaos.workload import OPERATION_TIMEOUT_S
-from pycluster.cluster.charter.charter import ShardRecord
+from pycluster.cluster.map.cluster_map import ShardRecord
 
 GROUPS_PER_SHARD = 2
 KEY_NAMES = ("a", "b", "c")

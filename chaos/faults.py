@@ -9,11 +9,11 @@ from contextlib import suppress
 from pycluster.chaos.timeline import Event, Timeline
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime.processes import ProcessIdentity
+from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.links import control
 from pycluster.supervisor.report.report import SERVING, ClusterReport, NodeReport
 
 KINDS = ("kill-primary", "kill-replica", "stop", "kill-bus", "kill-bus-and-primary", "restart", "failover")

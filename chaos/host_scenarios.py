@@ -14,7 +14,7 @@ from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedError, keys_
 from pycluster.chaos.timeline import poll_until_timeout
 from pycluster.chaos.workload import NamespaceContext, retry
 from pycluster.client import Cluster
-from pycluster.cluster.charter.charter import ShardRecord
+from pycluster.cluster.map.cluster_map import ShardRecord
 
 DELAY_MS = 100
 DELAYED_S = 5.0

@@ -13,16 +13,16 @@ from typing import Self
 
 from pycluster.chaos.namespaces import Lan, Machine
 from pycluster.chaos.timeline import poll_until_timeout
-from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
-from pycluster.cluster.charter.voters import desired_voter_count
-from pycluster.cluster.votes.memory import PersistentState
-from pycluster.files.first_state import STATE_NAME
+from pycluster.cluster.consensus.persistent_state import PersistentState
+from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
+from pycluster.cluster.map.voters import desired_voter_count
+from pycluster.files.initial_state import STATE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.state_format import to_persistent_state
+from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
-from pycluster.supervisor.links import control
-from pycluster.supervisor.processes.tied import last_error_line, start_with_lifeline
+from pycluster.supervisor.processes.lifeline import last_error_line, start_with_lifeline
 from pycluster.supervisor.report.report import SERVING
 
 PORT, BUS_PORT = 7000, 17000

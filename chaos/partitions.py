@@ -18,7 +18,7 @@ from pycluster.chaos.hosts import BUS_PORT, Host, HostCluster
 from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedError
 from pycluster.chaos.stale_reads import ProbeContext, initialise
 from pycluster.chaos.timeline import poll_until_timeout
-from pycluster.cluster.charter.charter import ShardRecord
+from pycluster.cluster.map.cluster_map import ShardRecord
 from pycluster.cluster.slots import key_slot
 
 PARTITIONS = ("outbound", "inbound", "both", "one-link", "node-ports")

@@ -6,7 +6,7 @@ import hiredis
 
 from pycluster.chaos.hosts import Host
 from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedError
-from pycluster.supervisor.links.probe import Target, execute
+from pycluster.supervisor.connections.probe import Target, execute
 
 PLAIN_PORT = 6379
 KEY = "chaos:plain"

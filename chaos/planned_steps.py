@@ -8,10 +8,10 @@ import attrs
 from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedError
 from pycluster.chaos.timeline import poll_until_timeout
 from pycluster.chaos.topology import Topology
-from pycluster.cluster.charter.charter import ShardRecord
+from pycluster.cluster.map.cluster_map import ShardRecord
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.connections.probe import execute
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.links import control
-from pycluster.supervisor.links.probe import execute
 
 STEP_TIMEOUT_S = 15.0
 

@@ -20,7 +20,7 @@ from pycluster.chaos.planned_steps import StepResult
 from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, SkippedError, UnexpectedError
 from pycluster.chaos.timeline import Timeline, poll_until_timeout
 from pycluster.chaos.topology import Topology
-from pycluster.cluster.charter.charter import ShardRecord
+from pycluster.cluster.map.cluster_map import ShardRecord
 from pycluster.cluster.slots import key_slot
 from pycluster.runtime.processes import ProcessIdentity
 

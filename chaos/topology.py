@@ -6,12 +6,12 @@ from collections.abc import Sequence
 import attrs
 
 from pycluster.chaos.hosts import load_persistent_state
-from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
+from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.runtime.processes import ProcessIdentity
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.links import control
-from pycluster.supervisor.links.probe import Target
 
 
 class PortKind(enum.StrEnum):

@@ -4,14 +4,14 @@ heartbeats.
 
 from collections.abc import Iterable
 
-from pycluster.cluster.care.caretaker import Controller
-from pycluster.cluster.care.host_health import HostHealth
-from pycluster.cluster.charter.charter import ClusterMap, HostId
-from pycluster.cluster.charter.voters import VoterSelector
+from pycluster.cluster.consensus.outbox import Outbox
+from pycluster.cluster.consensus.proposer import Coordinator
+from pycluster.cluster.controller.controller import Controller
+from pycluster.cluster.controller.host_health import HostHealth
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId
+from pycluster.cluster.map.voters import VoterSelector
 from pycluster.cluster.messages.peers import Heartbeat, LeaseRequest, VoterReport
 from pycluster.cluster.rules import FailoverRules
-from pycluster.cluster.votes.ballots import Coordinator
-from pycluster.cluster.votes.outbox import Outbox
 
 HEARTBEAT_INTERVAL_MS = 250
 

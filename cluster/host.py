@@ -8,19 +8,27 @@ call :meth:`Host.handle_saved`.
 import random
 from collections.abc import Container, Mapping
 
-from pycluster.cluster.care.gossip import Gossip
-from pycluster.cluster.care.handover import Switchover
-from pycluster.cluster.care.health import LocalNodeState, NodeHealth
-from pycluster.cluster.care.last_copies import is_spared
-from pycluster.cluster.care.migration import Migration
-from pycluster.cluster.care.replica_move import ReplicaMove
-from pycluster.cluster.care.replication_health import ReplicationHealth
-from pycluster.cluster.care.reporter import HostReporter
-from pycluster.cluster.care.shard_care import PrimaryChange
-from pycluster.cluster.charter.changes import Change
-from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
-from pycluster.cluster.charter.rebalancing import Transfer
+from pycluster.cluster.consensus.distribution import MapDistributor
+from pycluster.cluster.consensus.leases import LeaseGrantor, LeaseHolder
+from pycluster.cluster.consensus.outbox import Outbox
+from pycluster.cluster.consensus.participant import ConsensusMessage as AgreementMessage
+from pycluster.cluster.consensus.participant import PaxosParticipant
+from pycluster.cluster.consensus.persistent_state import PersistentState
+from pycluster.cluster.consensus.proposer import Proposal
+from pycluster.cluster.controller.gossip import Gossip
+from pycluster.cluster.controller.hung_nodes import is_spared
+from pycluster.cluster.controller.migration import Migration
+from pycluster.cluster.controller.node_health import LocalNodeState, NodeHealth
+from pycluster.cluster.controller.replica_move import ReplicaMove
+from pycluster.cluster.controller.replication_health import ReplicationHealth
+from pycluster.cluster.controller.reporter import HostReporter
+from pycluster.cluster.controller.shard_controller import PrimaryChange
+from pycluster.cluster.controller.switchover import Switchover
 from pycluster.cluster.coordinator import CoordinatorDuties
+from pycluster.cluster.map.changes import Change
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
+from pycluster.cluster.map.rebalancing import Transfer
+from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
 from pycluster.cluster.messages.peers import (
     Accept,
     AcceptDelta,
@@ -41,17 +49,9 @@ from pycluster.cluster.messages.peers import (
     NodeGossip,
     VoterReport,
 )
-from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.step import Step, StepQueue
 from pycluster.cluster.view import NodeId, ShardId
-from pycluster.cluster.votes.agreement import ConsensusMessage as AgreementMessage
-from pycluster.cluster.votes.agreement import PaxosParticipant
-from pycluster.cluster.votes.ballots import Proposal
-from pycluster.cluster.votes.leases import LeaseGrantor, LeaseHolder
-from pycluster.cluster.votes.memory import PersistentState
-from pycluster.cluster.votes.outbox import Outbox
-from pycluster.cluster.votes.versions import MapDistributor
 
 SEQS_PER_INCARNATION = 2**32
 """The range of sequence numbers that each start of the bus reserves for its reports and views. The next start

@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterable
 
 import attrs
 
-from pycluster.cluster.charter.charter import HostId, Incarnation
-from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
-from pycluster.cluster.votes.memory import PersistentState
-from pycluster.cluster.votes.outbox import Envelope, Outbox
+from pycluster.cluster.consensus.outbox import Envelope, Outbox
+from pycluster.cluster.consensus.persistent_state import PersistentState
+from pycluster.cluster.map.cluster_map import HostId, Incarnation
+from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
 
 
 @attrs.frozen(kw_only=True)

@@ -9,8 +9,8 @@ from typing import Any
 
 import attrs
 
-from pycluster.cluster.care.shard_care import PrimaryChange
-from pycluster.cluster.charter.charter import ClusterMap
+from pycluster.cluster.controller.shard_controller import PrimaryChange
+from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.wire import LATER
 from pycluster.runtime.text import split_lines

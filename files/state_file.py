@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from pycluster.cluster.votes.memory import PersistentState
+from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.files.state_format import (
     LegacyState,
     ParsedStateFile,

@@ -33,8 +33,8 @@ import attrs
 import cbor2
 from attrs.validators import instance_of
 
+from pycluster.cluster.consensus.persistent_state import PersistentState, cluster_map_from_view, initial_state
 from pycluster.cluster.view import ClusterView, is_counter
-from pycluster.cluster.votes.memory import PersistentState, cluster_map_from_view, initial_state
 from pycluster.cluster.wire import MessageError, from_plain, to_plain
 from pycluster.runtime.frames import FrameError, decode_body
 

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from pycluster.node._engine import DirectoryLockedError, Engine
 from pycluster.node.baseline import current_settings
 from pycluster.node.process import loading
-from pycluster.node.process.early_turns import StartupLoop
 from pycluster.node.process.listening import listen, listen_memcached, listen_unix
+from pycluster.node.process.startup_loop import StartupLoop
 from pycluster.runtime import clock, service_manager
 from pycluster.runtime.pid_file import pid_file
 

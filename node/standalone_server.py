@@ -8,11 +8,11 @@ import trio
 from pycluster.node.commands.acl import AclFileCommands
 from pycluster.node.commands.config import ConfigCommands
 from pycluster.node.commands.replication import ReplicationCommands
-from pycluster.node.process.early_turns import StartupLoop
 from pycluster.node.process.host_loop import HostLoop
+from pycluster.node.process.startup_loop import StartupLoop
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.failover import Failover
-from pycluster.node.replication.replication import PrimaryAddress, PrimaryLink
+from pycluster.node.replication.primary_link import PrimaryAddress, PrimaryLink
 from pycluster.node.server import Server
 from pycluster.runtime import clock, logs
 

@@ -25,7 +25,7 @@ from pycluster.runtime.files import replace_file
 from pycluster.runtime.own_tls_files import AUTHORITY_CERTIFICATE, AUTHORITY_KEY, files_in
 
 if TYPE_CHECKING:
-    from pycluster.runtime.authority import CertificateAuthority
+    from pycluster.runtime.certificate_authority import CertificateAuthority
 
 VALID_BEFORE_ISSUE_S, VALID_AFTER_ISSUE_S = 360 * 86_400, 460 * 86_400
 """The validity period before and after the time of issue. It tolerates clocks that are off by months, and
@@ -98,7 +98,7 @@ class OwnCertificate:
 
     def _issue(self, now_ms: int) -> None:
         # Imported lazily: it is slow to load and only needed once a month.
-        from pycluster.runtime.authority import key_to_pem, new_key, read_key
+        from pycluster.runtime.certificate_authority import key_to_pem, new_key, read_key
 
         authority = self._authority()
         files = {name: Path(path) for name, path in files_in(self.folder).items()}
@@ -114,7 +114,7 @@ class OwnCertificate:
 
     def _authority(self) -> "CertificateAuthority":
         """Load the cluster's CA, recreating its files if they are missing or corrupt."""
-        from pycluster.runtime.authority import CertificateAuthority
+        from pycluster.runtime.certificate_authority import CertificateAuthority
 
         certificate, key = self.folder / AUTHORITY_CERTIFICATE, self.folder / AUTHORITY_KEY
         try:

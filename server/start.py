@@ -18,8 +18,8 @@ from pycluster.runtime.output import ignore_hangup
 from pycluster.runtime.redis_conf import ConfigFileError, decode, format_line
 from pycluster.runtime.secret_settings import pop_secrets_from_env
 from pycluster.server.arguments import Arguments, parse_arguments
+from pycluster.server.config_rewrite import ConfigFile
 from pycluster.server.configuration import Configuration, UnreadableFileError
-from pycluster.server.rewriting import ConfigFile
 
 log = logging.getLogger(__name__)
 

@@ -15,10 +15,10 @@ import click
 
 from pycluster.runtime.escaping import escape_standard_streams
 from pycluster.runtime.secret_settings import SecretFileError, redact_command_line
-from pycluster.supervisor.advice import program
 from pycluster.supervisor.completion import COMPLETE_VARIABLE
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.help_format import summary_of, write_groups
+from pycluster.supervisor.hints import program
 from pycluster.supervisor.wording import suggest
 
 if TYPE_CHECKING:

@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pycluster.supervisor.advice import DIRECTORY_DEFAULT
+from pycluster.supervisor.hints import DIRECTORY_DEFAULT
 
 if TYPE_CHECKING:
     import click

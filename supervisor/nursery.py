@@ -22,7 +22,7 @@ from pycluster.supervisor.processes.lean_imports import lean_imports
 from pycluster.supervisor.processes.shared_pages import keep_pages_shared
 
 PRELOADED = (
-    "pycluster.supervisor.processes.forking",
+    "pycluster.supervisor.processes.fork_server",
     "pycluster.bus.process",
     "pycluster.node.member.process",
     "pycluster.supervisor.directory.formats",
@@ -45,7 +45,7 @@ def main() -> NoReturn:
 
         channel.sendall(encode_frame({"v": 1, "t": "Failed", "reason": f"{type(exc).__name__}: {exc}"}))
         os._exit(1)
-    from pycluster.supervisor.processes.forking import ForkServer
+    from pycluster.supervisor.processes.fork_server import ForkServer
 
     keep_pages_shared()
     ForkServer(channel, {"bus": _run_bus, "node": _run_node, "metrics": _run_metrics}).serve()

@@ -15,7 +15,7 @@ from pycluster.supervisor.commands.quantities import Seconds
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import pluralize
-from pycluster.transfer.ends import Endpoint, cluster_endpoint, endpoint_from_url, unreachable_message
+from pycluster.transfer.endpoints import Endpoint, cluster_endpoint, endpoint_from_url, unreachable_message
 from pycluster.transfer.options import SingleEndpointCommand
 
 PAUSE_S_DEFAULT = 10.0
@@ -136,9 +136,9 @@ def _import_plain(
 ) -> None:
     """Import an entire standalone server into a plain port."""
     from pycluster.client.errors import UsageError
-    from pycluster.supervisor.links.probe import Target
+    from pycluster.supervisor.connections.probe import Target
     from pycluster.transfer.errors import TransferError
-    from pycluster.transfer.plain import PlainPlan, Server, import_into_plain_port
+    from pycluster.transfer.plain_port import PlainPlan, Server, import_into_plain_port
 
     if target is not None:
         raise InputError("--plain-port cannot be used with --to: it refers to the cluster in --dir")

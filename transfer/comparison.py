@@ -14,7 +14,7 @@ from pycluster.client import AsyncCluster
 from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.copying import copy_keys
 from pycluster.transfer.errors import VerificationError
-from pycluster.transfer.survey import count_keys
+from pycluster.transfer.preflight import count_keys
 from pycluster.transfer.values import ValueSample, execute_pipeline, sample_matching, sample_values
 
 KEY_BATCH_SIZE = 500

@@ -24,7 +24,7 @@ from pycluster.client.options import ClientOptions
 from pycluster.runtime import clock
 from pycluster.supervisor.report.node_replies import info_fields
 from pycluster.transfer.errors import StaleError
-from pycluster.transfer.holding import SlotOwnership, slots_text
+from pycluster.transfer.slot_ownership import SlotOwnership, slots_text
 
 T = TypeVar("T")
 

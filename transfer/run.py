@@ -14,19 +14,19 @@ from pycluster.transfer.comparison import CHANGES_LARGE, Comparison, Verificatio
 from pycluster.transfer.errors import SourceError, VerificationError
 from pycluster.transfer.freshness import Verifier, verify, verify_primaries
 from pycluster.transfer.functions import copy_functions
-from pycluster.transfer.heads import LagTracker
-from pycluster.transfer.progress import Progress, ProgressState
-from pycluster.transfer.sink import Sink
-from pycluster.transfer.source import Batch, Source
-from pycluster.transfer.survey import (
+from pycluster.transfer.lag import LagTracker
+from pycluster.transfer.preflight import (
     PreflightResult,
     check_all_primaries_replicated,
     check_evictions,
     run_preflight,
 )
+from pycluster.transfer.progress import Progress, ProgressState
+from pycluster.transfer.sink import Sink
+from pycluster.transfer.source import Batch, Source
+from pycluster.transfer.translation.command_catalog import CommandCatalog
 from pycluster.transfer.translation.stream import StreamCommand
 from pycluster.transfer.translation.translate import Translator
-from pycluster.transfer.translation.vocabulary import CommandCatalog
 
 LAG_BYTES_SMALL = 256 * 1024
 """Comparison starts once no source is further ahead than this, which takes a few milliseconds to apply."""

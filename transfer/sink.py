@@ -10,9 +10,13 @@ from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import pack
 from pycluster.transfer.copying import TARGET_FULL_MESSAGE
 from pycluster.transfer.errors import TargetError
+from pycluster.transfer.translation.command_catalog import (
+    CommandCatalog,
+    parse_getkeys_reply,
+    unknown_keys_error,
+)
 from pycluster.transfer.translation.commands import CommandTable
 from pycluster.transfer.translation.translate import Action, Flush, ResolveKeys, Send, Transaction, Translator
-from pycluster.transfer.translation.vocabulary import CommandCatalog, parse_getkeys_reply, unknown_keys_error
 
 BATCH_COMMANDS_MAX = 1_000
 BATCH_BYTES_MAX = 4 * 1024 * 1024

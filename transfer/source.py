@@ -13,7 +13,7 @@ import trio
 from pycluster.client import Address
 from pycluster.node.replication.handshake import NO_REPLICATION_ID, HandshakeError, ReplicaInfo, SyncStart
 from pycluster.node.replication.link_stream import LinkStream, TlsEngine
-from pycluster.node.replication.replication import PrimaryAddress, connect, describe_error
+from pycluster.node.replication.primary_link import PrimaryAddress, connect, describe_error
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.freshness import Position
 from pycluster.transfer.translation.stream import KeyRecord, SourceStream, StreamCommand

@@ -7,12 +7,12 @@ import click
 from rich.console import Console
 
 from pycluster.bench import results, servers
-from pycluster.bench.clients.bare import BARE_LOADS
+from pycluster.bench.clients.baselines import BARE_LOADS
 from pycluster.bench.clients.loads import KEYS, LOADS, PIPELINE_DEPTH, TASKS, VALUE
 from pycluster.bench.clients.patterns import CALLERS, PATTERN_LOADS, PROCESSES, RING_NODES
 from pycluster.bench.clients.unix_socket import UNIX_SOCKET_LOADS
 from pycluster.bench.compare import UnknownRowError
-from pycluster.bench.rows.kinds import Benchmark, Better, Limits, Metric
+from pycluster.bench.definitions.kinds import Benchmark, Better, Limits, Metric
 from pycluster.bench.runners.cluster.failover import running_cluster
 from pycluster.bench.runners.measure import choose_cores
 from pycluster.client import Cluster

@@ -3,9 +3,9 @@
 import attrs
 
 from pycluster.bench import processes
+from pycluster.bench.definitions.kinds import Advice
 from pycluster.bench.hitrate.replay import connect, replay, set_memory_limit
 from pycluster.bench.hitrate.traces import Trace, scanned_zipf, zipf_keys
-from pycluster.bench.rows.kinds import Advice
 from pycluster.bench.servers import BenchError, ServerKind, info, running_server
 
 # Neither policy depends on a clock, so the replay speed does not matter.

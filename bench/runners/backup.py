@@ -5,9 +5,9 @@ import tempfile
 import time
 from pathlib import Path
 
+from pycluster.bench.definitions.kinds import Backup
 from pycluster.bench.fill import fill_dataset
 from pycluster.bench.probe import longest_wait_ms
-from pycluster.bench.rows.kinds import Backup
 from pycluster.bench.runners.durability import MEGABYTE, SAVE_TIMEOUT_S, save
 from pycluster.bench.servers import (
     BenchError,

@@ -3,7 +3,7 @@
 import contextlib
 import random
 
-from pycluster.bench.rows.kinds import MemoryChurn
+from pycluster.bench.definitions.kinds import MemoryChurn
 from pycluster.bench.runners.memory import settled_rss_bytes
 from pycluster.bench.servers import ServerKind, info, running_server
 from pycluster.bench.wire import Connection, encode

@@ -10,14 +10,14 @@ from pathlib import Path
 import psutil
 
 from pycluster.bench import _loadgen, processes, redis_benchmark
-from pycluster.bench.fill import fill, fill_dataset
-from pycluster.bench.probe import longest_wait_ms
-from pycluster.bench.rows.kinds import (
+from pycluster.bench.definitions.kinds import (
     FullSync,
     SaveAndLoad,
     SaveUnderWrites,
     SyncReplication,
 )
+from pycluster.bench.fill import fill, fill_dataset
+from pycluster.bench.probe import longest_wait_ms
 from pycluster.bench.servers import (
     BenchError,
     Server,

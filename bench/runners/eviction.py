@@ -3,7 +3,7 @@
 from statistics import fmean
 
 from pycluster.bench import _loadgen, processes
-from pycluster.bench.rows.kinds import FullCache
+from pycluster.bench.definitions.kinds import FullCache
 from pycluster.bench.servers import BenchError, Server, ServerKind, running_server
 
 # Large enough that a random key almost never repeats, so every key is new.

@@ -5,8 +5,8 @@ import random
 import select
 import time
 
+from pycluster.bench.definitions.kinds import ExpiryLag, ExpiryStorm
 from pycluster.bench.probe import longest_wait_ms
-from pycluster.bench.rows.kinds import ExpiryLag, ExpiryStorm
 from pycluster.bench.servers import BenchError, Server
 from pycluster.bench.wire import Connection
 from pycluster.runtime import clock

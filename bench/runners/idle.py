@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from pycluster.bench import processes
-from pycluster.bench.rows.kinds import ClusterStart, IdleNode, ServerStart
+from pycluster.bench.definitions.kinds import ClusterStart, IdleNode, ServerStart
 from pycluster.bench.servers import (
     BenchError,
     ServerKind,

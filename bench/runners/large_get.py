@@ -3,8 +3,8 @@
 import contextlib
 import time
 
+from pycluster.bench.definitions.kinds import LargeGet
 from pycluster.bench.probe import longest_wait_ms
-from pycluster.bench.rows.kinds import LargeGet
 from pycluster.bench.servers import Server
 from pycluster.bench.wire import Connection, encode
 

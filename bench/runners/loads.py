@@ -5,12 +5,12 @@ import threading
 from collections.abc import Iterator
 
 from pycluster.bench import _loadgen, processes, redis_benchmark
-from pycluster.bench.fill import fill
-from pycluster.bench.rows.kinds import (
+from pycluster.bench.definitions.kinds import (
     ClosedLoop,
     OpenLoop,
     RequestLoad,
 )
+from pycluster.bench.fill import fill
 from pycluster.bench.runners.structures import request_load
 from pycluster.bench.servers import (
     BenchError,

@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 import attrs
 
-from pycluster.bench.rows.kinds import (
+from pycluster.bench.definitions.kinds import (
     Advice,
     AnyBenchmark,
     Backup,

@@ -9,9 +9,9 @@ from pathlib import Path
 import attrs
 
 from pycluster.bench import _loadgen, processes
+from pycluster.bench.definitions.kinds import KEY_RANGE, MemcachedHits, MemcachedItems, MemcachedLoad
 from pycluster.bench.hitrate.traces import mixed_bytes, scanned_zipf
 from pycluster.bench.memcached_wire import MemcachedConnection
-from pycluster.bench.rows.kinds import KEY_RANGE, MemcachedHits, MemcachedItems, MemcachedLoad
 from pycluster.bench.servers import (
     BenchError,
     ServerKind,

@@ -3,11 +3,11 @@
 import time
 
 from pycluster.bench import processes
-from pycluster.bench.fill import fill
-from pycluster.bench.rows.kinds import (
+from pycluster.bench.definitions.kinds import (
     CollectionMemory,
     MemoryPerKey,
 )
+from pycluster.bench.fill import fill
 from pycluster.bench.runners.structures import fill_collections
 from pycluster.bench.servers import (
     ServerKind,

@@ -4,8 +4,8 @@ import contextlib
 import statistics
 
 from pycluster.bench import processes, redis_benchmark
+from pycluster.bench.definitions.kinds import KEY_RANGE, ReplicaCost
 from pycluster.bench.fill import fill
-from pycluster.bench.rows.kinds import KEY_RANGE, ReplicaCost
 from pycluster.bench.runners.durability import (
     NO_SYNC_DELAY,
     UNLIMITED_REPLICA_BUFFER,

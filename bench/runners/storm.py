@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import hiredis
 
+from pycluster.bench.definitions.kinds import WriteStorm
 from pycluster.bench.fill import fill
-from pycluster.bench.rows.kinds import WriteStorm
 from pycluster.bench.servers import ServerKind, info, running_server
 from pycluster.bench.wire import Connection, encode
 

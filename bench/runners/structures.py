@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import TypeAlias
 
 from pycluster.bench import processes
+from pycluster.bench.definitions.kinds import CollectionMemory, Command, RequestLoad, Stall, Structure
 from pycluster.bench.probe import longest_wait_ms
-from pycluster.bench.rows.kinds import CollectionMemory, Command, RequestLoad, Stall, Structure
 from pycluster.bench.servers import Server
 from pycluster.bench.wire import Connection, encode
 

@@ -14,7 +14,8 @@ from pycluster.bus.peers.handshake import PeerError, PeerIdentity
 from pycluster.bus.peers.queue import PeerQueue
 from pycluster.bus.peers.stream import PeerStream, call, reason_of
 from pycluster.bus.peers.tls import HostTls
-from pycluster.cluster.charter.charter import HostId
+from pycluster.cluster.consensus.outbox import Envelope
+from pycluster.cluster.map.cluster_map import HostId
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.peers import (
     MESSAGE_SET_REVISION,
@@ -23,7 +24,6 @@ from pycluster.cluster.messages.peers import (
     CommittedDelta,
     CommittedMap,
 )
-from pycluster.cluster.votes.outbox import Envelope
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, encode_frame
 

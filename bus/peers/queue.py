@@ -6,8 +6,8 @@ the newest message per subject and expires old ones, so an unreachable host does
 
 import attrs
 
+from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
 from pycluster.cluster.messages.peers import CommittedDelta, GossipUpdate, GossipVersionVector
-from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
 
 STALE_MS = 1_000
 MESSAGES_MAX = 1_024

@@ -13,7 +13,7 @@ from types import MappingProxyType
 
 import trio
 
-from pycluster.cluster.charter.charter import ClusterMap, HostId
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeRecord, Role
 from pycluster.runtime.member_login import secrets_of
 

@@ -20,10 +20,10 @@ from pycluster.bus.pubsub.hub import PubSubHub
 from pycluster.bus.pubsub.queue import CHUNK_BYTES, MessageQueue
 from pycluster.bus.pubsub.relay import RELAY_NAME, PubSubRelay
 from pycluster.bus.runner.runner import HostRunner
-from pycluster.cluster.charter.charter import ClusterMap, HostId
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
 from pycluster.cluster.messages.pubsub import FromBus, PeerListingBegin
-from pycluster.cluster.pubsub.interest import PeerKind
+from pycluster.cluster.pubsub.subscription_table import PeerKind
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.wire import wire_names
 from pycluster.runtime.frames import FrameError

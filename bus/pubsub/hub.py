@@ -8,7 +8,7 @@ from typing import Any, Protocol
 import attrs
 import trio
 
-from pycluster.cluster.charter.charter import HostId
+from pycluster.cluster.map.cluster_map import HostId
 from pycluster.cluster.messages.local import MessageError, encode
 from pycluster.cluster.messages.pubsub import (
     FromBus,
@@ -23,8 +23,8 @@ from pycluster.cluster.messages.pubsub import (
     SubscriptionsBegin,
     SubscriptionsComplete,
 )
-from pycluster.cluster.pubsub.checks import SubscriptionBarriers
-from pycluster.cluster.pubsub.interest import PeerKind, SubscriptionTable, TooManyNamesError
+from pycluster.cluster.pubsub.barriers import SubscriptionBarriers
+from pycluster.cluster.pubsub.subscription_table import PeerKind, SubscriptionTable, TooManyNamesError
 from pycluster.cluster.view import NodeId
 from pycluster.runtime.frames import FrameError
 

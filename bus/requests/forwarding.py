@@ -9,12 +9,12 @@ from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.stream import PeerStream
 from pycluster.bus.requests.request_handler import Request
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, NO_QUORUM
-from pycluster.cluster.charter.charter import HostId, Incarnation
 from pycluster.cluster.host import Host
+from pycluster.cluster.map.cluster_map import HostId, Incarnation
+from pycluster.cluster.messages.incarnations import MoveRequest, SwitchoverReply, SwitchoverRequest
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
-from pycluster.cluster.messages.members import MembershipReply, MembershipRequest
+from pycluster.cluster.messages.membership import MembershipReply, MembershipRequest
 from pycluster.cluster.messages.requests import CancelTransfer, RequestDone
-from pycluster.cluster.messages.runs import MoveRequest, SwitchoverReply, SwitchoverRequest
 from pycluster.cluster.wire import wire_names
 from pycluster.runtime.frames import FrameError
 

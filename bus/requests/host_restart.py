@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from pycluster.cluster.messages.questions import RestartStatus
+from pycluster.cluster.messages.host_requests import RestartStatus
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.runtime.text import split_lines
 

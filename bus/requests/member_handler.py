@@ -6,12 +6,12 @@ from collections.abc import Callable, Collection, Sequence
 import trio
 
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
-from pycluster.cluster.charter.changes import Change, apply_changes
-from pycluster.cluster.charter.charter import ClusterMap, HostId
-from pycluster.cluster.charter.member_changes import RemoveShard
-from pycluster.cluster.messages.members import AddNodesRequest, RemoveNodesRequest
+from pycluster.cluster.consensus.persistent_state import add_member_changes
+from pycluster.cluster.map.changes import Change, apply_changes
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId
+from pycluster.cluster.map.member_changes import RemoveShard
+from pycluster.cluster.messages.membership import AddNodesRequest, RemoveNodesRequest
 from pycluster.cluster.view import NodeId, ShardId
-from pycluster.cluster.votes.memory import add_member_changes
 from pycluster.runtime import clock
 
 FORGOTTEN_MAX = 1_000

@@ -8,17 +8,14 @@ from functools import partial
 import trio
 
 from pycluster.bus.pubsub.hub import PubSubHub
-from pycluster.bus.requests.conversations import SessionManager
-from pycluster.bus.requests.run_requests import handle_switchover, move
-from pycluster.bus.requests.user_news import ValidatedChanges
+from pycluster.bus.requests.node_requests import handle_switchover, move
+from pycluster.bus.requests.sessions import SessionManager
+from pycluster.bus.requests.user_updates import ValidatedChanges
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
-from pycluster.cluster.care.health import HelloRefusedError
-from pycluster.cluster.charter.charter import Incarnation
-from pycluster.cluster.charter.common_settings import ClusterSettings
-from pycluster.cluster.messages.local import HelloRefused, MessageError, NodeHello, NodeStats, encode
-from pycluster.cluster.messages.pubsub import FromNode
-from pycluster.cluster.messages.requests import RequestDone
-from pycluster.cluster.messages.runs import (
+from pycluster.cluster.controller.node_health import HelloRefusedError
+from pycluster.cluster.map.cluster_map import Incarnation
+from pycluster.cluster.map.cluster_settings import ClusterSettings
+from pycluster.cluster.messages.incarnations import (
     CleanShutdown,
     ExportDirective,
     MoveRequest,
@@ -26,9 +23,12 @@ from pycluster.cluster.messages.runs import (
     ReplicationStateUpdate,
     SwitchoverRequest,
 )
+from pycluster.cluster.messages.local import HelloRefused, MessageError, NodeHello, NodeStats, encode
+from pycluster.cluster.messages.pubsub import FromNode
+from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.view import ClusterView, NodeId
+from pycluster.files.heartbeat_page import HeartbeatPage
 from pycluster.files.lease_page import PAGE_NAME
-from pycluster.files.life_page import HeartbeatPage
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.processes import ProcessIdentity

@@ -7,8 +7,8 @@ import trio
 
 from pycluster.bus.requests.member_handler import MemberHandler
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
-from pycluster.cluster.care.migration import Migration
-from pycluster.cluster.charter.changes import AtomicChanges
+from pycluster.cluster.controller.migration import Migration
+from pycluster.cluster.map.changes import AtomicChanges
 from pycluster.cluster.messages.local import MessageError
 from pycluster.cluster.messages.requests import (
     CancelTransfer,

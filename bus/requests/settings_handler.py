@@ -9,7 +9,7 @@ import trio
 
 from pycluster.bus.pubsub.hub import Frames
 from pycluster.bus.runner.runner import HostRunner
-from pycluster.cluster.charter.common_settings import ClusterSettings
+from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.settings import (
     SettingsReply,

@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 from pathlib import Path
 
-from pycluster.cluster.care.health import LocalNodeState
-from pycluster.cluster.charter.charter import ClusterMap, Incarnation
+from pycluster.cluster.controller.node_health import LocalNodeState
+from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation
 from pycluster.cluster.view import Health, NodeId
 from pycluster.files.history import HistoryFile
 from pycluster.files.restarts import KILLED, RESTARTS_NAME, RESUMED, SPARED, Hang

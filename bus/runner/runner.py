@@ -12,24 +12,24 @@ import trio
 
 from pycluster.bus.runner.hang_log import HangLog
 from pycluster.bus.runner.shared_lease import SharedLease
-from pycluster.bus.runner.watched import ProcessExit, WatchedProcess
-from pycluster.cluster.care.charter_view import RecordCache, build_view
-from pycluster.cluster.care.health import CHECKS_PER_TIMEOUT
-from pycluster.cluster.care.shard_care import PrimaryChange
-from pycluster.cluster.charter.charter import ClusterMap, Incarnation
+from pycluster.bus.runner.watched_process import ProcessExit, WatchedProcess
+from pycluster.cluster.consensus.outbox import Envelope
+from pycluster.cluster.consensus.persistent_state import PersistentState
+from pycluster.cluster.controller.node_health import CHECKS_PER_TIMEOUT
+from pycluster.cluster.controller.shard_controller import PrimaryChange
+from pycluster.cluster.controller.view_builder import RecordCache, build_view
 from pycluster.cluster.host import SEQS_PER_INCARNATION, Host
-from pycluster.cluster.messages.published import (
+from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation
+from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
+from pycluster.cluster.messages.published_view import (
     PublishedView,
     changed_nodes,
     migration_participants,
     switchover_participants,
 )
-from pycluster.cluster.messages.runs import ExportDirective, NodeDirective
 from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, ShardId
-from pycluster.cluster.votes.memory import PersistentState
-from pycluster.cluster.votes.outbox import Envelope
+from pycluster.files.heartbeat_page import HeartbeatPage
 from pycluster.files.history import HistoryFile, failover_record
-from pycluster.files.life_page import HeartbeatPage
 from pycluster.files.state_file import StateFile
 from pycluster.runtime import clock
 from pycluster.runtime.processes import ProcessIdentity

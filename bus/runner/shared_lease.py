@@ -2,9 +2,9 @@
 
 from datetime import UTC, datetime
 
-from pycluster.cluster.care.deposed import DeposedPrimaries
-from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
+from pycluster.cluster.controller.deposed import DeposedPrimaries
 from pycluster.cluster.host import Host
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.files.lease_page import LeasePage
 
 SHORT_ID_DIGITS = 8

@@ -7,7 +7,7 @@ from typing import Any
 
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import CommandArgs, check_mutually_exclusive, flags, options
-from pycluster.client.commands.building import request
+from pycluster.client.commands.builders import request
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument

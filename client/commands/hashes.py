@@ -22,7 +22,7 @@ from pycluster.client.commands.arguments import (
     unix_milliseconds,
     unix_seconds,
 )
-from pycluster.client.commands.building import request
+from pycluster.client.commands.builders import request
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument

@@ -7,7 +7,7 @@ from typing import Any
 
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import OneOrMany, flags, flatten_args, options
-from pycluster.client.commands.building import blocking_request, request
+from pycluster.client.commands.builders import blocking_request, request
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument

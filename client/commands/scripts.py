@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import CommandArgs, options
-from pycluster.client.commands.building import request
+from pycluster.client.commands.builders import request
 from pycluster.client.protocol.command_table import READ, WRITE, Access
 from pycluster.client.protocol.request import BroadcastRequest, CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument, encode

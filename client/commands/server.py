@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from pycluster.client.commands import info, replies
-from pycluster.client.commands.building import request
+from pycluster.client.commands.builders import request
 from pycluster.client.protocol.command_table import READ, Access
 from pycluster.client.protocol.request import BroadcastRequest, CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument

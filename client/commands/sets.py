@@ -7,7 +7,7 @@ from typing import Any
 
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import OneOrMany, flatten_args, options
-from pycluster.client.commands.building import request
+from pycluster.client.commands.builders import request
 from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
 

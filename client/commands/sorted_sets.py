@@ -14,7 +14,7 @@ from pycluster.client.commands.arguments import (
     flatten_args,
     options,
 )
-from pycluster.client.commands.building import blocking_request, request
+from pycluster.client.commands.builders import blocking_request, request
 from pycluster.client.commands.replies import Cast
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.request import CommandSet, Request, V, command

@@ -20,7 +20,7 @@ from pycluster.client.commands.arguments import (
     options,
     seconds,
 )
-from pycluster.client.commands.building import request
+from pycluster.client.commands.builders import request
 from pycluster.client.protocol.command_table import READ, WRITE, Access
 from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, V, command, keyword_aliases
 from pycluster.client.protocol.resp import Argument

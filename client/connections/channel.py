@@ -13,7 +13,7 @@ from typing import Any, Final
 import hiredis
 
 from pycluster.client.address import Address
-from pycluster.client.connections.green import unpatched_select
+from pycluster.client.connections.gevent_support import unpatched_select
 from pycluster.client.errors import ConnectionFailedError, ConnectionLostError, ProtocolError, ResponseError
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.resp import INCOMPLETE, ReplyParser

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from pycluster.client.address import Address
 from pycluster.client.connections.channel import LATE_RECEIVES_MAX, Channel
 from pycluster.client.connections.dialing import Dialer, resolve_error
-from pycluster.client.connections.green import is_gevent_patched
+from pycluster.client.connections.gevent_support import is_gevent_patched
 from pycluster.client.connections.handshake import handshake_steps
 from pycluster.client.errors import (
     ClusterError,

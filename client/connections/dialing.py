@@ -15,7 +15,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final, Self
 
 from pycluster.client.address import Address
-from pycluster.client.connections.green import unpatched_select
+from pycluster.client.connections.gevent_support import unpatched_select
 from pycluster.client.errors import ConnectionFailedError
 
 ATTEMPT_DELAY_MS: Final = 250

@@ -9,8 +9,8 @@ import anyio
 
 from pycluster.client.address import Address
 from pycluster.client.connections.async_pool import AsyncBorrowed, AsyncConnectionPool
-from pycluster.client.connections.line import Call
-from pycluster.client.connections.lines import Multiplexers
+from pycluster.client.connections.multiplexer import Call
+from pycluster.client.connections.multiplexers import Multiplexers
 from pycluster.client.errors import FREE_CONNECTION, ClosedError, ClusterError, DeadlineExceededError
 from pycluster.client.options import ClientOptions
 

@@ -10,7 +10,7 @@ import anyio
 from pycluster.client.connections.async_connection import AsyncConnection, unwrap_exception_group
 from pycluster.client.connections.async_pool import AsyncBorrowed
 from pycluster.client.connections.event_loop import now_ms
-from pycluster.client.connections.line import PAYLOAD_BYTES_MAX, Call, Multiplexer
+from pycluster.client.connections.multiplexer import PAYLOAD_BYTES_MAX, Call, Multiplexer
 from pycluster.client.errors import ClusterError
 from pycluster.client.executors.async_connections import AsyncConnections, timeout_error
 from pycluster.client.protocol.command_table import Access

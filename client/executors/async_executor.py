@@ -15,7 +15,7 @@ from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_pool import AsyncConnectionPool
 from pycluster.client.connections.event_loop import make_loop_check, no_loop_check, now_ms, running_loop
-from pycluster.client.connections.line import PAYLOAD_BYTES_MAX, Call, Multiplexer
+from pycluster.client.connections.multiplexer import PAYLOAD_BYTES_MAX, Call, Multiplexer
 from pycluster.client.errors import (
     ClosedError,
     ClusterError,

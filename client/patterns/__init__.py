@@ -18,8 +18,8 @@ from pycluster.client.patterns.errors import (
     UnreadableValueError,
     WriteBehindError,
 )
+from pycluster.client.patterns.limits.algorithms import Permit
 from pycluster.client.patterns.limits.async_limits import AsyncSlidingWindow, AsyncTokenBucket
-from pycluster.client.patterns.limits.limiting import Permit
 from pycluster.client.patterns.limits.limits import SlidingWindow, TokenBucket
 from pycluster.client.patterns.locks import locking
 from pycluster.client.patterns.locks.lock import AsyncLock, Lock

@@ -16,9 +16,9 @@ from pycluster.client.errors import (
     UsageError,
 )
 from pycluster.client.protocol.blocking_commands import FOREVER_MS
+from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import BroadcastRequest, Operation, Part, Request, SplitRequest
 from pycluster.client.protocol.resp import pack_all
-from pycluster.client.protocol.volley import FanOut
 from pycluster.client.routing.acknowledgement import route_wait_in_pipeline
 from pycluster.client.routing.batch import UNANSWERED, Batch, BatchItem
 

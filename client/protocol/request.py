@@ -18,8 +18,8 @@ import attrs
 from pycluster.client.address import Address
 from pycluster.client.errors import InvalidCallError, UnexpectedReplyError, UsageError
 from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.resp import Argument, encode_all, pack, template
-from pycluster.client.protocol.volley import FanOut
 from pycluster.client.slots import key_slots
 
 R = TypeVar("R")

@@ -22,9 +22,9 @@ from pycluster.client.errors import (
 )
 from pycluster.client.events import Redirected, Retried
 from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Part, Request, SplitParts
 from pycluster.client.protocol.resp import pack
-from pycluster.client.protocol.volley import FanOut
 from pycluster.client.routing.redirects import GiveUp, RetryState
 from pycluster.client.routing.router import Router
 

@@ -5,10 +5,10 @@ from functools import cached_property
 
 import attrs
 
-from pycluster.cluster.charter.amendment import MapDelta
-from pycluster.cluster.charter.charter import ClusterMap, HostId, Incarnation, RunId
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation, RunId
+from pycluster.cluster.map.delta import MapDelta
+from pycluster.cluster.messages.incarnations import FinalPosition, IncarnationReport
 from pycluster.cluster.messages.local import PROTOCOL_VERSION, VERSION_WITH_SETTINGS, message_class
-from pycluster.cluster.messages.runs import FinalPosition, IncarnationReport
 from pycluster.cluster.view import AnnouncedAddress, Health, LinkState, NodeId, is_counter, is_hex_id
 from pycluster.cluster.wire import LATER, wire_names
 

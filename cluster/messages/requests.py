@@ -6,10 +6,10 @@ Each request has an id that its replies echo, so a connection can have several r
 import attrs
 from attrs.validators import instance_of
 
-from pycluster.cluster.charter.changes import Change
-from pycluster.cluster.charter.rebalancing import Transfer
-from pycluster.cluster.charter.shard_changes import DissolveShard
-from pycluster.cluster.charter.slot_changes import AssignSlots, CloseSlots, OpenSlots, UnassignSlots
+from pycluster.cluster.map.changes import Change
+from pycluster.cluster.map.rebalancing import Transfer
+from pycluster.cluster.map.shard_changes import DissolveShard
+from pycluster.cluster.map.slot_changes import AssignSlots, CloseSlots, OpenSlots, UnassignSlots
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.view import NodeId, ShardId, is_counter, is_hex_id
 from pycluster.cluster.wire import LATER, wire_names

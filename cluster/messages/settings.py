@@ -3,10 +3,10 @@
 import attrs
 from attrs.validators import instance_of
 
-from pycluster.cluster.charter.changes import Change
-from pycluster.cluster.charter.charter import HostId
-from pycluster.cluster.charter.common_settings import ClusterSetting, ClusterSettings
-from pycluster.cluster.charter.setting_changes import ChangeSettings
+from pycluster.cluster.map.changes import Change
+from pycluster.cluster.map.cluster_map import HostId
+from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
+from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.cluster.messages.local import VERSION_WITH_SETTINGS, message_class
 from pycluster.cluster.view import is_counter, is_hex_id
 from pycluster.cluster.wire import LATER, wire_names

@@ -8,8 +8,8 @@ import trio
 
 from pycluster.node._engine import EngineError
 from pycluster.node.acl_file import AclEngine, acl_file_path, load, log_ignored_rules, read, write
-from pycluster.node.answers import OK, CommandError, CommandReply
 from pycluster.node.commands.handling import CommandCall, HandlerTable
+from pycluster.node.replies import OK, CommandError, CommandReply
 
 log = logging.getLogger(__name__)
 

@@ -3,9 +3,9 @@
 import logging
 from typing import Protocol
 
-from pycluster.node.answers import NO_REPLY, OK, CommandError, CommandReply
 from pycluster.node.commands.handling import CommandCall, HandlerTable
-from pycluster.node.process.ending import ShutdownRequest
+from pycluster.node.process.shutdown import ShutdownRequest
+from pycluster.node.replies import NO_REPLY, OK, CommandError, CommandReply
 
 log = logging.getLogger(__name__)
 
@@ -13,7 +13,7 @@ _SHUTDOWN_OPTIONS = frozenset({"SAVE", "NOSAVE", "NOW", "FORCE", "ABORT"})
 
 
 class ShutdownControl(Protocol):
-    """Controls the node's shutdown. See :class:`pycluster.node.process.ending.Shutdown`."""
+    """Controls the node's shutdown. See :class:`pycluster.node.process.shutdown.Shutdown`."""
 
     async def begin(self, request: ShutdownRequest) -> bool:
         """Shut the node down. Return False if it keeps running."""

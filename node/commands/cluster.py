@@ -7,12 +7,12 @@ from typing import Protocol
 
 import attrs
 
-from pycluster.cluster.care.handover import SwitchoverOutcome
+from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.topology import NO_VIEW_YET
 from pycluster.cluster.view import ClusterView, NodeId, NodeRecord, Role
-from pycluster.node.answers import OK, CommandError, CommandReply, VerbatimString
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.handling import CommandCall, Handler, HandlerTable
+from pycluster.node.replies import OK, CommandError, CommandReply, VerbatimString
 
 
 @attrs.frozen(kw_only=True)

@@ -12,7 +12,7 @@ import attrs
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.topology import EndpointType, advertised_ip, advertised_port, endpoint
 from pycluster.cluster.view import ClusterView, Health, LinkState, NodeId, NodeRecord, OpenSlot, Role
-from pycluster.node.answers import PlainValue
+from pycluster.node.replies import PlainValue
 
 CACHED_REPLIES_MAX = 64
 """Maximum number of cached replies, which vary by local address. A host has far fewer addresses."""

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Protocol, cast
 import trio
 
 from pycluster.node._engine import ControlRequest, EngineError, Reply
-from pycluster.node.answers import CommandError, CommandReply, NoReply, SimpleString, VerbatimString
 from pycluster.node.commands.handling import CommandCall, Handler, HandlerTable
+from pycluster.node.replies import CommandError, CommandReply, NoReply, SimpleString, VerbatimString
 
 if TYPE_CHECKING:
     from pycluster.node._engine import ReplyValue

@@ -5,7 +5,7 @@ from typing import TypeAlias
 
 import attrs
 
-from pycluster.node.answers import CommandReply
+from pycluster.node.replies import CommandReply
 
 
 @attrs.frozen(kw_only=True)

@@ -8,10 +8,10 @@ from typing import Protocol
 import trio
 
 from pycluster.cluster.view import NodeId, Role, ShardId
-from pycluster.node.answers import OK, CommandError, CommandReply, SimpleString
 from pycluster.node.commands.cluster import ClusterState, node_from_argument
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.commands.slot_arguments import parse_integer
+from pycluster.node.replies import OK, CommandError, CommandReply, SimpleString
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)

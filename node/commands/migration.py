@@ -10,14 +10,14 @@ from collections.abc import Awaitable, Callable
 import attrs
 import trio
 
-from pycluster.cluster.charter.rebalancing import Transfer
+from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.messages.requests import TransferProgress
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import NodeId, Role
-from pycluster.node.answers import OK, CommandError, CommandReply
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.commands.slot_arguments import parse_migrations
+from pycluster.node.replies import OK, CommandError, CommandReply
 from pycluster.runtime import clock
 
 JOBS_MAX = 1_000

@@ -4,10 +4,10 @@ import re
 
 import attrs
 
-from pycluster.node.answers import OK, CommandError, CommandReply, SimpleString
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.replication.failover import Failover, FailoverRequest
-from pycluster.node.replication.replication import PrimaryAddress, PrimaryLink
+from pycluster.node.replication.primary_link import PrimaryAddress, PrimaryLink
+from pycluster.node.replies import OK, CommandError, CommandReply, SimpleString
 from pycluster.runtime.bind import PORT_MAX
 
 _NUMBER = re.compile(rb"-?(0|[1-9][0-9]{0,18})")

@@ -8,12 +8,12 @@ connected to, on the primary's host.
 from collections.abc import Callable
 from typing import Protocol
 
-from pycluster.cluster.charter.voters import desired_voter_count
+from pycluster.cluster.map.voters import desired_voter_count
 from pycluster.cluster.topology import NO_VIEW_YET, advertised_ip, advertised_port
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, Health, NodeRecord, Role
-from pycluster.node.answers import CommandError, CommandReply, PlainValue, SimpleString
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.handling import CommandCall, HandlerTable
+from pycluster.node.replies import CommandError, CommandReply, PlainValue, SimpleString
 from pycluster.runtime.text import split_on_spaces
 
 NAMES_SETTING = "sentinel-master-names"

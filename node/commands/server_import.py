@@ -5,10 +5,10 @@ During the import, clients can read as from any replica, and the node's own repl
 
 from typing import Protocol
 
-from pycluster.node.answers import OK, CommandError, CommandReply
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.commands.replication import parse_address
-from pycluster.node.replication.replication import PrimaryAddress
+from pycluster.node.replication.primary_link import PrimaryAddress
+from pycluster.node.replies import OK, CommandError, CommandReply
 
 
 class Link(Protocol):

@@ -7,7 +7,7 @@ import attrs
 
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress
 from pycluster.cluster.view import ClusterView, NodeRecord, Role
-from pycluster.node.answers import CommandError
+from pycluster.node.replies import CommandError
 
 # Redis is stricter than `int`: it rejects "+1", "01" and "1 ".
 _INTEGER = re.compile(rb"-?[1-9][0-9]{0,18}|0")

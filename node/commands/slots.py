@@ -13,11 +13,10 @@ from typing import Protocol, TypeAlias
 import attrs
 import trio
 
-from pycluster.cluster.charter.slot_changes import AssignSlots, CloseSlots, OpenSlots, UnassignSlots
+from pycluster.cluster.map.slot_changes import AssignSlots, CloseSlots, OpenSlots, UnassignSlots
 from pycluster.cluster.messages.requests import ChangeSlots
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, NodeRecord, OpenSlot, Role
-from pycluster.node.answers import OK, CommandError, CommandReply
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.commands.slot_arguments import (
@@ -27,6 +26,7 @@ from pycluster.node.commands.slot_arguments import (
     primary_by_id,
     slots_to_change,
 )
+from pycluster.node.replies import OK, CommandError, CommandReply
 
 SETSLOT_TIMEOUT_MS = 2_000
 """The default timeout of SETSLOT, as in Valkey."""

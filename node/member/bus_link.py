@@ -15,7 +15,17 @@ from typing import Protocol
 import attrs
 import trio
 
-from pycluster.cluster.charter.rebalancing import Transfer
+from pycluster.cluster.map.rebalancing import Transfer
+from pycluster.cluster.messages.incarnations import (
+    CleanShutdown,
+    ExportDirective,
+    MoveRequest,
+    NodeDirective,
+    ReplicationState,
+    ReplicationStateUpdate,
+    SwitchoverReply,
+    SwitchoverRequest,
+)
 from pycluster.cluster.messages.local import (
     HelloRefused,
     MessageError,
@@ -37,16 +47,6 @@ from pycluster.cluster.messages.requests import (
     RequestDone,
     TransferProgress,
     TransferSlots,
-)
-from pycluster.cluster.messages.runs import (
-    CleanShutdown,
-    ExportDirective,
-    MoveRequest,
-    NodeDirective,
-    ReplicationState,
-    ReplicationStateUpdate,
-    SwitchoverReply,
-    SwitchoverRequest,
 )
 from pycluster.cluster.messages.settings import UsersUpdate
 from pycluster.cluster.view import NODE_COUNT_MAX, ClusterView, NodeId, ShardId

@@ -7,8 +7,8 @@ from typing import Any, Protocol
 
 import attrs
 
-from pycluster.cluster.charter.charter import RunId
-from pycluster.cluster.messages.known_view import CachedView
+from pycluster.cluster.map.cluster_map import RunId
+from pycluster.cluster.messages.cached_view import CachedView
 from pycluster.cluster.messages.local import NodeHello, NodeStats, TopologyUpdate
 from pycluster.cluster.topology import (
     EMPTY_TOPOLOGY,
@@ -25,7 +25,7 @@ from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.file_names import RECORD_NAME
 from pycluster.node.replication.import_link import MigrationTarget
-from pycluster.node.replication.replication import PrimaryAddress
+from pycluster.node.replication.primary_link import PrimaryAddress
 from pycluster.node.replication.unix_link import LocalPeer
 from pycluster.node.spec import NodeSpec
 from pycluster.runtime.client_sockets import socket_path

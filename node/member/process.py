@@ -8,14 +8,14 @@ from functools import partial
 
 import trio
 
-from pycluster.cluster.messages.known_view import CachedView
+from pycluster.cluster.messages.cached_view import CachedView
 from pycluster.files.view_file import saved_shard_id
 from pycluster.node._engine import EngineError
 from pycluster.node.baseline import current_settings
 from pycluster.node.commands.acl import AclFileCommands
 from pycluster.node.commands.cluster import ClusterCommands, ClusterState
 from pycluster.node.commands.config import ConfigCommands
-from pycluster.node.commands.meeting import MeetCommand, request_from_supervisor
+from pycluster.node.commands.meet import MeetCommand, request_from_supervisor
 from pycluster.node.commands.members import MemberCommands
 from pycluster.node.commands.migration import MigrationCommands
 from pycluster.node.commands.replication import ReplicationCommands
@@ -24,14 +24,14 @@ from pycluster.node.commands.server_import import ImportCapableLink
 from pycluster.node.commands.slots import SlotCommands
 from pycluster.node.kept_settings import SettingOverrides
 from pycluster.node.member.bus_link import BusLink
-from pycluster.node.member.common_users import ClusterUsers
+from pycluster.node.member.cluster_users import ClusterUsers
 from pycluster.node.member.member import Member
-from pycluster.node.member.parting import ShutdownCoordinator
 from pycluster.node.member.peer_links import PeerLinks, link_path
 from pycluster.node.member.plain_port import PlainPort
 from pycluster.node.member.pubsub_link import NoPubSubLink, PubSubLink
-from pycluster.node.member.switch_news import SwitchMasterNotifier
-from pycluster.node.member.view_keeper import ViewSaver
+from pycluster.node.member.shutdown_coordinator import ShutdownCoordinator
+from pycluster.node.member.switch_master import SwitchMasterNotifier
+from pycluster.node.member.view_saver import ViewSaver
 from pycluster.node.opening import create_member_engine
 from pycluster.node.process import loading
 from pycluster.node.process.host_loop import HostLoop
@@ -40,8 +40,8 @@ from pycluster.node.process.restart_file import RestartFile
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.data_origin import DataOrigin, former_shards
 from pycluster.node.replication.lease_wait import has_lease
-from pycluster.node.replication.replication import PrimaryLink
-from pycluster.node.replication.shard_copy import ShardState
+from pycluster.node.replication.primary_link import PrimaryLink
+from pycluster.node.replication.shard_state import ShardState
 from pycluster.node.replication.slot_export import SlotExport
 from pycluster.node.server import Server, prepare_process
 from pycluster.node.spec import STATUS_UNSAVED, NodeSpec

@@ -23,7 +23,7 @@ from pycluster.cluster.messages.pubsub import (
     SubscriptionsBegin,
     SubscriptionsComplete,
 )
-from pycluster.cluster.pubsub.interest import chunk_names
+from pycluster.cluster.pubsub.subscription_table import chunk_names
 from pycluster.cluster.view import NodeId
 
 BATCHES_PER_CHECK = 16

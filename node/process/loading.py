@@ -58,7 +58,7 @@ class StoredData(NamedTuple):
         if self.position is None or other.position is None:
             return False
         # Imported lazily: a standalone node should start quickly and rarely has anything to compare.
-        from pycluster.cluster.copies import ReplicationPosition
+        from pycluster.cluster.replication_position import ReplicationPosition
 
         mine, theirs = (
             ReplicationPosition(version=version, replication_id=history, offset=offset)

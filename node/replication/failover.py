@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, Protocol
 import attrs
 import trio
 
-from pycluster.node.answers import CommandError
 from pycluster.node.process.turns import TurnNotifier
-from pycluster.node.replication.replication import PrimaryAddress, PrimaryLink
+from pycluster.node.replication.primary_link import PrimaryAddress, PrimaryLink
+from pycluster.node.replies import CommandError
 
 if TYPE_CHECKING:
     from pycluster.node._engine import PauseReason

@@ -8,7 +8,7 @@ import trio
 from pycluster.node.replication.handshake import RETRYABLE_ERRORS, HandshakeError, NotReadyError
 from pycluster.node.replication.link_stream import LinkStream, TlsEngine, open_link
 from pycluster.node.replication.member_link import send_as_member
-from pycluster.node.replication.replication import PrimaryAddress
+from pycluster.node.replication.primary_link import PrimaryAddress
 
 
 @attrs.frozen(kw_only=True)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 
 import trio
 
-from pycluster.cluster.messages.runs import ProbeReport
+from pycluster.cluster.messages.incarnations import ProbeReport
 from pycluster.cluster.view import NodeId
 
 log = logging.getLogger(__name__)

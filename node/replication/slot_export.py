@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Protocol
 
 import trio
 
+from pycluster.cluster.messages.incarnations import ExportDirective, ExportReport
 from pycluster.cluster.messages.local import TopologyUpdate
-from pycluster.cluster.messages.runs import ExportDirective, ExportReport
 from pycluster.cluster.slots import are_within, bitmap
 from pycluster.cluster.view import NodeRecord
 from pycluster.node._engine import EngineError
@@ -19,7 +19,7 @@ from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.handshake import HandshakeError, NotReadyError
 from pycluster.node.replication.import_link import MigrationTarget, open_import_link
 from pycluster.node.replication.link_stream import LinkStream, TlsEngine
-from pycluster.node.replication.replication import PrimaryAddress, describe_error
+from pycluster.node.replication.primary_link import PrimaryAddress, describe_error
 
 if TYPE_CHECKING:
     from pycluster.node._engine import ExportState

@@ -9,9 +9,9 @@ import attrs
 import click
 
 from pycluster.supervisor.backups.schedule import EVERY_DEFAULT, KEEP_DEFAULT, Schedule
+from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
-from pycluster.supervisor.links import control
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -19,17 +19,17 @@ from pycluster.runtime.user_lines import (
     user_name,
 )
 from pycluster.supervisor.commands.options import directory_option
+from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.opening import open_running_cluster
-from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.settings.user_rules import apply_user_rules, split_user_args
 from pycluster.supervisor.settings.users import check_no_acl_file
 from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
-    from pycluster.cluster.charter.common_settings import ClusterSettings
-    from pycluster.cluster.charter.setting_changes import ChangeSettings
-    from pycluster.supervisor.look.common_settings import ObservedSetting
+    from pycluster.cluster.map.cluster_settings import ClusterSettings
+    from pycluster.cluster.map.setting_changes import ChangeSettings
+    from pycluster.supervisor.diagnostics.cluster_settings import ObservedSetting
 
 
 # A rule may start with a dash, as in `acl set ada -@dangerous`.
@@ -68,8 +68,8 @@ def acl(*, action: str, words: tuple[str, ...], as_json: bool, path: Path) -> No
 
 
 def _set(path: Path, name: str, rules: Sequence[str]) -> None:
-    from pycluster.cluster.charter.setting_changes import ChangeSettings
-    from pycluster.supervisor.plan.common_request import change_cluster_wide
+    from pycluster.cluster.map.setting_changes import ChangeSettings
+    from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_wide
 
     directory, config = open_running_cluster(path)
     check_no_acl_file(config.settings)
@@ -87,9 +87,9 @@ def _set(path: Path, name: str, rules: Sequence[str]) -> None:
 
 
 def _delete(path: Path, names: Sequence[str]) -> None:
-    from pycluster.cluster.charter.setting_changes import ChangeSettings
-    from pycluster.supervisor.look.common_settings import query_users
-    from pycluster.supervisor.plan.common_request import change_cluster_wide
+    from pycluster.cluster.map.setting_changes import ChangeSettings
+    from pycluster.supervisor.diagnostics.cluster_settings import query_users
+    from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_wide
 
     directory, config = open_running_cluster(path)
     check_no_acl_file(config.settings)
@@ -113,7 +113,7 @@ def _delete(path: Path, names: Sequence[str]) -> None:
 
 
 def _list(path: Path, names: Sequence[str], *, as_json: bool) -> None:
-    from pycluster.supervisor.look.common_settings import query_users
+    from pycluster.supervisor.diagnostics.cluster_settings import query_users
 
     directory, config = open_running_cluster(path)
     found, unreachable = query_users(config, load_cluster_map(directory))

@@ -10,21 +10,21 @@ import click
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.output import ignore_hangup
-from pycluster.supervisor.advice import format_command, program
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.confirmation import Impact, confirm_impact, yes_option
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_share
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.directory.state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.links import control
-from pycluster.supervisor.plan.common_change import check_shares
-from pycluster.supervisor.plan.data_loss import predict_impact
-from pycluster.supervisor.plan.machine import memory_warnings
-from pycluster.supervisor.plan.newcomers import NewNodes
+from pycluster.supervisor.hints import format_command, program
 from pycluster.supervisor.progress import make_progress
+from pycluster.supervisor.provisioning.data_loss import predict_impact
+from pycluster.supervisor.provisioning.machine import memory_warnings
+from pycluster.supervisor.provisioning.new_nodes import NewNodes
+from pycluster.supervisor.provisioning.settings_validation import check_shares
 from pycluster.supervisor.report.report import SERVING
 from pycluster.supervisor.wording import join_with_and
 

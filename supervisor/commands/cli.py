@@ -14,7 +14,7 @@ from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.errors import InputError
 
 if TYPE_CHECKING:
-    from pycluster.transfer.ends import Endpoint
+    from pycluster.transfer.endpoints import Endpoint
 
 
 @click.command("cli", context_settings={"allow_interspersed_args": False})
@@ -54,7 +54,7 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
     from pycluster.client import Address
     from pycluster.client.errors import ClusterError
     from pycluster.supervisor.shell.session import Session
-    from pycluster.transfer.ends import connected
+    from pycluster.transfer.endpoints import connected
 
     if url is None:
         endpoint, node = _local_endpoint(path, port)
@@ -90,9 +90,9 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
 
 def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str, int] | None]:
     """Return the endpoint of the cluster in `path`, and the address of the node that `port` selects."""
+    from pycluster.supervisor.connections.probe import Target
     from pycluster.supervisor.directory.opening import open_running_cluster
-    from pycluster.supervisor.links.probe import Target
-    from pycluster.transfer.ends import endpoints_by_port
+    from pycluster.transfer.endpoints import endpoints_by_port
 
     _directory, config = open_running_cluster(path)
     endpoints = endpoints_by_port(path)

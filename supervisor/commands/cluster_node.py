@@ -9,15 +9,15 @@ from pycluster.runtime import clock, logs
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.files import set_private_umask
 from pycluster.runtime.service_manager import notify_ready
-from pycluster.supervisor.advice import format_command
-from pycluster.supervisor.claiming.claim import Claim, claim
 from pycluster.supervisor.commands.up import serve
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.plan.exposure import exposure_warnings
-from pycluster.supervisor.plan.host_options import BUS_PORT_OFFSET, HostOptions
-from pycluster.supervisor.plan.up_options import UpOptions
-from pycluster.supervisor.tree.audience import DisplayOptions
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.provisioning.exposure import exposure_warnings
+from pycluster.supervisor.provisioning.host_options import BUS_PORT_OFFSET, HostOptions
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.startup.claim import Claim, claim
+from pycluster.supervisor.supervision.display_options import DisplayOptions
 
 CLUSTER_SETTINGS = ("cluster-enabled", "cluster-port", "cluster-config-file")
 """Redis's cluster settings, which this module handles instead of the engine."""

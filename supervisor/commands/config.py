@@ -14,15 +14,15 @@ from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_setting
 from pycluster.supervisor.confirmation import confirm_impact, yes_option
+from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.opening import open_running_cluster
-from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import join_truncated, join_with_and, suggest
 
 if TYPE_CHECKING:
-    from pycluster.cluster.charter.common_settings import ClusterSettings
-    from pycluster.cluster.charter.setting_changes import ChangeSettings
-    from pycluster.supervisor.look.common_settings import ObservedSetting
+    from pycluster.cluster.map.cluster_settings import ClusterSettings
+    from pycluster.cluster.map.setting_changes import ChangeSettings
+    from pycluster.supervisor.diagnostics.cluster_settings import ObservedSetting
 
 
 # A value may start with a dash, as in `config set list-max-listpack-size -2`.
@@ -96,10 +96,13 @@ def _canonical_name(name: str) -> str:
 
 
 def _change(path: Path, given: dict[str, str], to_unset: Sequence[str], *, assume_yes: bool) -> None:
-    from pycluster.cluster.charter.setting_changes import ChangeSettings
+    from pycluster.cluster.map.setting_changes import ChangeSettings
     from pycluster.supervisor.directory.node_settings import describe_exceptions
-    from pycluster.supervisor.plan.common_request import change_cluster_wide, validate_cluster_wide
-    from pycluster.supervisor.plan.data_loss import predict_impact
+    from pycluster.supervisor.provisioning.cluster_wide_change import (
+        change_cluster_wide,
+        validate_cluster_wide,
+    )
+    from pycluster.supervisor.provisioning.data_loss import predict_impact
     from pycluster.supervisor.settings.settings import merge_partial_settings, normalize_units
 
     directory, config = open_running_cluster(path)
@@ -134,7 +137,7 @@ def _change(path: Path, given: dict[str, str], to_unset: Sequence[str], *, assum
 
 
 def _get(path: Path, patterns: Sequence[str], *, as_json: bool) -> None:
-    from pycluster.supervisor.look.common_settings import query_settings
+    from pycluster.supervisor.diagnostics.cluster_settings import query_settings
 
     directory, config = open_running_cluster(path)
     found, unreachable = query_settings(

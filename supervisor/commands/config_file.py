@@ -18,7 +18,7 @@ from pycluster.runtime.secret_settings import (
 )
 from pycluster.runtime.text_files import TextEncodingError, decode_text
 from pycluster.runtime.user_lines import USERS
-from pycluster.supervisor.commands.option_words import ParsedOption, joined_values
+from pycluster.supervisor.commands.option_parser import ParsedOption, joined_values
 from pycluster.supervisor.errors import InputError, file_error
 from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
 from pycluster.supervisor.settings.memory import parse_cache, parse_plain_ports, split_closed

@@ -12,20 +12,20 @@ import trio
 
 from pycluster.cluster.messages.requests import ChangeSlots, RequestDone
 from pycluster.runtime.escaping import escape_line
-from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.commands.options import directory_option
+from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+from pycluster.supervisor.diagnostics.checks import run_checks
+from pycluster.supervisor.diagnostics.findings import Finding, persistent_findings
+from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import prepare_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.directory.state import prepare_state
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.links.bus_watch import NoStatusError, query_bus
-from pycluster.supervisor.look.examination import run_checks
-from pycluster.supervisor.look.findings import Finding, persistent_findings
-from pycluster.supervisor.look.remedies import CommandFormatter, Remedy
-from pycluster.supervisor.plan.exposure import LEGACY_SECRET_WARNING, exposure_warnings
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.provisioning.exposure import LEGACY_SECRET_WARNING, exposure_warnings
 
 RECHECK_DELAY_S = 2.0
 """Delay before the second check. Only findings that persist are reported, as a change in progress causes

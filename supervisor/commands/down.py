@@ -9,19 +9,19 @@ import click
 
 from pycluster.runtime import clock
 from pycluster.runtime.client_sockets import remove_stale_sockets
-from pycluster.runtime.full_stop import create_shutdown_marker, remove_shutdown_marker
 from pycluster.runtime.output import ignore_hangup
 from pycluster.runtime.processes import ProcessIdentity
+from pycluster.runtime.shutdown_marker import create_shutdown_marker, remove_shutdown_marker
 from pycluster.supervisor.commands.options import directory_option
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.diagnostics.hosts import shutdown_warnings
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.directory.records import FileLock, is_locked, read_record
-from pycluster.supervisor.directory.state import has_other_hosts
 from pycluster.supervisor.errors import NoAnswerError, NotRunningError, SupervisorError
-from pycluster.supervisor.links import control
-from pycluster.supervisor.look.host_notes import shutdown_warnings
 from pycluster.supervisor.processes.process import (
     KILL_TIMEOUT_MS,
     PROGRESS_INTERVAL_MS,

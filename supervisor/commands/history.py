@@ -14,12 +14,12 @@ from pycluster.files.history import HISTORY_BYTES_MAX, FailoverRecord
 from pycluster.runtime.escaping import escape_line
 from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.commands.options import directory_option
+from pycluster.supervisor.diagnostics.history import collect_history
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.look.history import collect_history
 
 if TYPE_CHECKING:
-    from pycluster.supervisor.look.happenings import ClusterEvent
-    from pycluster.supervisor.look.news import EventWatcher
+    from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
+    from pycluster.supervisor.diagnostics.events import ClusterEvent
 
 FOLLOW_INTERVAL_S = 0.2
 
@@ -46,7 +46,7 @@ def history(*, path: Path, as_json: bool, follow: bool) -> None:
     if follow:
         import trio
 
-        from pycluster.supervisor.look.news import EventWatcher
+        from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
 
         watcher = EventWatcher(directory)
         # The first poll sets the baseline; later polls return only new events.

@@ -13,7 +13,7 @@ from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import SupervisorError
 
 if TYPE_CHECKING:
-    from pycluster.supervisor.figures.hot_keys import ClusterKey
+    from pycluster.supervisor.stats.hot_keys import ClusterKey
 
 NODE_TIMEOUT_S = 2.0
 COUNT_DEFAULT = 10
@@ -51,8 +51,8 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
     """
     import trio
 
-    from pycluster.supervisor.figures.gathering import Collector
-    from pycluster.supervisor.figures.hot_keys import HotKeysQuery, merge_hot_keys
+    from pycluster.supervisor.stats.collector import Collector
+    from pycluster.supervisor.stats.hot_keys import HotKeysQuery, merge_hot_keys
 
     directory, _config = open_running_cluster(path)
     query = HotKeysQuery.for_lists(["MEMORY"] if big else ["READS", "WRITES"], count)
@@ -79,8 +79,8 @@ def format_table(keys: Sequence["ClusterKey"], *, width: int | None) -> list[str
     """Format the keys as a table, truncating names to fit `width` if it is given."""
     from rich.cells import cell_len, set_cell_size
 
-    from pycluster.supervisor.figures.overview import format_number
     from pycluster.supervisor.report.key_names import format_key
+    from pycluster.supervisor.stats.overview import format_number
 
     rows = [
         (

@@ -13,11 +13,11 @@ import click
 from pycluster.runtime.escaping import escape_line
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_log
+from pycluster.supervisor.diagnostics.tail import Tail
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look.tail import Tail
 
 LINES_DEFAULT = 20
 # Polling interval for new lines with `--follow`.

@@ -4,16 +4,16 @@ from pathlib import Path
 
 import click
 
-from pycluster.cluster.charter.rebalancing import Transfer
+from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.slots import SlotRange, compress
 from pycluster.runtime.output import ignore_hangup
-from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_node
+from pycluster.supervisor.diagnostics.shards import Shard, shard_of
+from pycluster.supervisor.diagnostics.slot_ranges import format_slots, parse_slots
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look.shards import Shard, shard_of
-from pycluster.supervisor.look.slot_ranges import format_slots, parse_slots
-from pycluster.supervisor.slots.slot_change import open_resharding
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.slots.resharding import open_resharding
 
 
 @click.command("move-slots")

@@ -12,11 +12,11 @@ from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.escaping import escape_standard_streams
 from pycluster.runtime.output import ignore_hangup
 from pycluster.runtime.secret_settings import pop_secrets_from_env
-from pycluster.supervisor.advice import BIND_DEFAULT
-from pycluster.supervisor.commands.option_words import parse_options
+from pycluster.supervisor.commands.option_parser import parse_options
 from pycluster.supervisor.commands.options import read_bind
 from pycluster.supervisor.commands.settings_command import SettingsCommand
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
+from pycluster.supervisor.hints import BIND_DEFAULT
 from pycluster.supervisor.settings.open_users import (
     external_addresses,
     open_access_warning,

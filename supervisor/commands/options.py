@@ -9,8 +9,8 @@ import click
 
 from pycluster.runtime import logs
 from pycluster.runtime.bind import parse_bind
-from pycluster.supervisor.advice import BIND_DEFAULT, DIRECTORY_DEFAULT
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.hints import BIND_DEFAULT, DIRECTORY_DEFAULT
 
 YES_NO = click.Choice(["yes", "no"])
 
@@ -46,7 +46,7 @@ def _can_read(path: Path) -> bool:
 
 
 def _access_denied_message(path: Path) -> str:
-    from pycluster.supervisor.plan.machine import owner_of
+    from pycluster.supervisor.provisioning.machine import owner_of
 
     try:
         name = owner_of(path)

@@ -5,14 +5,14 @@ from pathlib import Path
 
 import click
 
-from pycluster.cluster.care.spreading_primaries import ShardPlacement, balance_primaries
-from pycluster.cluster.charter.rebalancing import UNIFORM_COSTS, NoRecipientError, Transfer, rebalance
+from pycluster.cluster.controller.primary_balancing import ShardPlacement, balance_primaries
+from pycluster.cluster.map.rebalancing import UNIFORM_COSTS, NoRecipientError, Transfer, rebalance
 from pycluster.runtime.output import ignore_hangup
-from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.commands.options import directory_option
+from pycluster.supervisor.diagnostics.shards import Shard, ShardNode, query_node, query_shards, shard_of
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look.shards import Shard, ShardNode, query_node, query_shards, shard_of
-from pycluster.supervisor.slots.slot_change import Resharding, open_resharding
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.slots.resharding import Resharding, open_resharding
 from pycluster.supervisor.slots.slot_costs import costs_of_keys, costs_of_load
 
 TOLERANCES = {"slots": 0.0, "keys": 0.02, "load": 0.1}

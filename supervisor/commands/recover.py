@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING
 import click
 
 from pycluster.runtime import clock
-from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.commands.options import directory_option
+from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
-from pycluster.supervisor.links import control
+from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
-    from pycluster.cluster.charter.charter import ClusterMap, HostRecord
+    from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 
 ID_DIGITS_MIN = 4
 LEASE_POLL_INTERVAL_S = 0.02
@@ -50,9 +50,9 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
       pycluster recover --lost 10.0.0.3
       pycluster recover --lost 10.0.0.2 --lost 10.0.0.3
     """
-    from pycluster.cluster.votes.memory import PersistentState
-    from pycluster.cluster.votes.recovery import lost_shards
-    from pycluster.files.first_state import STATE_NAME
+    from pycluster.cluster.consensus.persistent_state import PersistentState
+    from pycluster.cluster.consensus.recovery import lost_shards
+    from pycluster.files.initial_state import STATE_NAME
     from pycluster.files.state_file import load
 
     directory, _config = open_cluster(path)
@@ -94,7 +94,7 @@ def has_lease(path: Path, *, renewed: bool) -> bool:
         renewed: Wait up to a second for the lease to be renewed or to expire, as a lease outlives the voters
             that granted it.
     """
-    from pycluster.cluster.votes.leases import LEASE_MS
+    from pycluster.cluster.consensus.leases import LEASE_MS
     from pycluster.files.lease_page import read_page
 
     started_ms = clock.boottime_ms()
@@ -112,8 +112,8 @@ def _remove_hosts(directory: ClusterDirectory, lost: Sequence["HostRecord"]) -> 
     import trio
 
     from pycluster.bus.runner.shared_lease import host_display_name
-    from pycluster.cluster.messages.members import MembershipReply, RemoveHostRequest
-    from pycluster.supervisor.links.bus_watch import NoStatusError, query_bus
+    from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
+    from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
 
     for host in lost:
         request = RemoveHostRequest(host_id=host.host_id)

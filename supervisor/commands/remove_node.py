@@ -5,19 +5,19 @@ from pathlib import Path
 
 import click
 
-from pycluster.cluster.charter.rebalancing import plan_drain
+from pycluster.cluster.map.rebalancing import plan_drain
 from pycluster.runtime.output import ignore_hangup
-from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_node
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.diagnostics.shards import shard_of
+from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.directory.state import load_cluster_map
 from pycluster.supervisor.errors import NotRunningError, SupervisorError
-from pycluster.supervisor.links import control
-from pycluster.supervisor.look.shards import shard_of
-from pycluster.supervisor.plan.departures import plan_removal
+from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.processes.stopping import disk_problem
-from pycluster.supervisor.slots.slot_change import Resharding
+from pycluster.supervisor.provisioning.node_removal import plan_removal
+from pycluster.supervisor.slots.resharding import Resharding
 from pycluster.supervisor.wording import join_with_and
 
 

@@ -6,15 +6,15 @@ from pathlib import Path
 import click
 
 from pycluster.runtime.output import ignore_hangup
-from pycluster.supervisor.advice import ack_warnings
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_node
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.directory.bus_state import load_persistent_state, min_replica_count
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.directory.state import load_persistent_state, min_replica_count
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.links import control
+from pycluster.supervisor.hints import ack_warnings
 from pycluster.supervisor.settings.settings import check_combination
 
 
@@ -87,14 +87,14 @@ def _rolling_restart(directory: ClusterDirectory, config: ClusterConfig, *, all_
     """Perform a rolling restart of this host and, with `all_hosts`, of the others. Each uses its installed
     version.
     """
-    from pycluster.supervisor.renewal.all_hosts import (
+    from pycluster.supervisor.rolling_restart.all_hosts import (
         other_hosts_in_restart_order,
         restart_hosts,
         send_via_bus,
     )
-    from pycluster.supervisor.renewal.renewal import rolling_restart_host
-    from pycluster.supervisor.renewal.replacement import collect_cluster_state
-    from pycluster.supervisor.renewal.rolling import wait_until_healthy
+    from pycluster.supervisor.rolling_restart.host import rolling_restart_host
+    from pycluster.supervisor.rolling_restart.nodes import wait_until_healthy
+    from pycluster.supervisor.rolling_restart.replacement import collect_cluster_state
 
     warn = partial(click.echo, err=True)
     rolling_restart_host(directory, config, click.echo, warn)

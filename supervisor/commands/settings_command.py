@@ -7,7 +7,7 @@ import click
 
 from pycluster.runtime.secret_settings import is_secret_file_option, read_secret_option
 from pycluster.runtime.user_lines import USERS, user_line
-from pycluster.supervisor.commands.option_words import (
+from pycluster.supervisor.commands.option_parser import (
     STRAY,
     ParsedOption,
     joined_values,

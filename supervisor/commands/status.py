@@ -14,28 +14,28 @@ from pycluster.cluster.slots import SLOT_COUNT, SlotRange, from_bitset, to_bitse
 from pycluster.runtime.client_sockets import are_own_sockets, socket_folder
 from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.processes import ProcessIdentity
-from pycluster.supervisor.advice import ack_warnings, format_command, memcached_address
 from pycluster.supervisor.backups.schedule import last_backup_error
 from pycluster.supervisor.commands.options import directory_option
-from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.directory.state import min_replica_count
-from pycluster.supervisor.errors import NoAnswerError, NotRunningError
-from pycluster.supervisor.links import control
-from pycluster.supervisor.links.probe import Target, probe_nodes
-from pycluster.supervisor.look.history import (
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.connections.probe import Target, probe_nodes
+from pycluster.supervisor.diagnostics.history import (
     HISTORY_BYTES_MAX,
     collect_history,
     describe_crash,
     describe_loss,
     with_history,
 )
-from pycluster.supervisor.look.host_notes import describe_hosts, fenced_hosts, lease_problem
-from pycluster.supervisor.look.slot_ranges import format_slots
-from pycluster.supervisor.look.versions import known_versions, mixed_version_notes
-from pycluster.supervisor.plan.exposure import exposure_warnings
+from pycluster.supervisor.diagnostics.hosts import describe_hosts, fenced_hosts, lease_problem
+from pycluster.supervisor.diagnostics.slot_ranges import format_slots
+from pycluster.supervisor.diagnostics.versions import known_versions, mixed_version_notes
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import min_replica_count
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.errors import NoAnswerError, NotRunningError
+from pycluster.supervisor.hints import ack_warnings, format_command, memcached_address
+from pycluster.supervisor.provisioning.exposure import exposure_warnings
 from pycluster.supervisor.report.databases import LoadMeter, describe_database
 from pycluster.supervisor.report.node_replies import NodeReply
 from pycluster.supervisor.report.report import (
@@ -163,7 +163,7 @@ def _query_bus(directory: ClusterDirectory, *, with_nodes: bool) -> "BusStatus |
     import trio
 
     from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
-    from pycluster.supervisor.links.bus_watch import NoStatusError, query_bus
+    from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
 
     request = BusStatusRequest(with_nodes=with_nodes)
     try:

@@ -13,7 +13,7 @@ import click
 from pycluster.runtime.redis_conf import quote
 from pycluster.runtime.secret_settings import SECRET_SETTINGS
 from pycluster.runtime.user_lines import USERS
-from pycluster.supervisor.commands.option_words import parse_options, split_options
+from pycluster.supervisor.commands.option_parser import parse_options, split_options
 from pycluster.supervisor.errors import InputError
 
 # The long-running commands and their service types. `notify` is for those that signal readiness.

@@ -19,9 +19,9 @@ from pycluster.supervisor.directory.opening import open_cluster
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from pycluster.supervisor.figures.node_figures import NodeStats
-    from pycluster.supervisor.figures.overview import Overview
-    from pycluster.supervisor.look.happenings import ClusterEvent
+    from pycluster.supervisor.diagnostics.events import ClusterEvent
+    from pycluster.supervisor.stats.node_stats import NodeStats
+    from pycluster.supervisor.stats.overview import Overview
 
     Show = Callable[[Overview, tuple[ClusterEvent, ...]], None]
 
@@ -74,11 +74,12 @@ async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show",
     """Query the cluster and call `show` at every interval, until cancelled."""
     import trio
 
+    from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
+
     # Imported lazily, as other commands do not need these modules.
-    from pycluster.supervisor.figures.gathering import Collector
-    from pycluster.supervisor.figures.node_figures import StatsQuery
-    from pycluster.supervisor.figures.overview import overview
-    from pycluster.supervisor.look.news import EventWatcher
+    from pycluster.supervisor.stats.collector import Collector
+    from pycluster.supervisor.stats.node_stats import StatsQuery
+    from pycluster.supervisor.stats.overview import overview
 
     collector = Collector(directory, StatsQuery.brief, timeout_s=NODE_TIMEOUT_S, include_remote=True)
     watcher = EventWatcher(directory)

@@ -10,9 +10,9 @@ from rich.text import Text
 
 from pycluster.supervisor.commands.keyboard import STDIN, Keyboard
 from pycluster.supervisor.commands.until_signal import run_until_signal
+from pycluster.supervisor.diagnostics.events import ClusterEvent
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.figures.overview import Overview
-from pycluster.supervisor.look.happenings import ClusterEvent
+from pycluster.supervisor.stats.overview import Overview
 from pycluster.supervisor.terminal import Terminal
 
 

@@ -19,11 +19,8 @@ from pycluster.runtime.processes import ProcessIdentity
 from pycluster.runtime.secret_settings import pop_secrets_from_env
 from pycluster.runtime.service_manager import notify_ready
 from pycluster.runtime.user_lines import USERS
-from pycluster.supervisor.advice import ack_warnings, format_command
 from pycluster.supervisor.backups.options import BackupOptions, backup_options
-from pycluster.supervisor.claiming.claim import Claim, claim
-from pycluster.supervisor.claiming.notes import describe_running_limits, print_notes
-from pycluster.supervisor.commands.option_words import parse_options
+from pycluster.supervisor.commands.option_parser import parse_options
 from pycluster.supervisor.commands.options import (
     YES_NO,
     host_options,
@@ -32,29 +29,36 @@ from pycluster.supervisor.commands.options import (
 from pycluster.supervisor.commands.process_options import ProcessOptions
 from pycluster.supervisor.commands.settings_command import USED_CONFIG_FILE, SettingsCommand
 from pycluster.supervisor.confirmation import yes_option
+from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import min_replica_count
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import min_replica_count
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.look.host_notes import multi_host_warnings
-from pycluster.supervisor.plan.exposure import exposure_warnings, memcached_auth_notes, password_warnings
-from pycluster.supervisor.plan.host_options import HostOptions, read_secret
-from pycluster.supervisor.plan.machine import check_open_files, memory_warnings, ownership_warnings
-from pycluster.supervisor.plan.ports import console_url, parse_console_port
-from pycluster.supervisor.plan.start_users import config_file_user_notes
-from pycluster.supervisor.plan.up_options import (
+from pycluster.supervisor.hints import ack_warnings, format_command
+from pycluster.supervisor.processes.plain_sockets import PlainSockets
+from pycluster.supervisor.provisioning.exposure import (
+    exposure_warnings,
+    memcached_auth_notes,
+    password_warnings,
+)
+from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
+from pycluster.supervisor.provisioning.machine import check_open_files, memory_warnings, ownership_warnings
+from pycluster.supervisor.provisioning.ports import console_url, parse_console_port
+from pycluster.supervisor.provisioning.start_users import config_file_user_notes
+from pycluster.supervisor.provisioning.up_options import (
     ACK_REPLICAS_MAX,
     NODES_DEFAULT,
     PORT_DEFAULT,
     REPLICAS_DEFAULT,
     UpOptions,
 )
-from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
 from pycluster.supervisor.settings.memory import parse_cache, parse_plain_ports, split_closed
 from pycluster.supervisor.settings.settings import MAXCLIENTS_DEFAULT, check_settings, normalize_units
 from pycluster.supervisor.settings.tls_settings import client_files, with_absolute_files
-from pycluster.supervisor.tree.audience import DisplayOptions
+from pycluster.supervisor.startup.change_messages import describe_running_limits, print_notes
+from pycluster.supervisor.startup.claim import Claim, claim
+from pycluster.supervisor.supervision.display_options import DisplayOptions
 from pycluster.supervisor.wording import join_truncated
 
 # The sections of `pycluster up --help`.
@@ -414,8 +418,8 @@ def serve(
 
     import trio
 
-    from pycluster.supervisor.tree.display import make_display
-    from pycluster.supervisor.tree.run import RunOptions, SupervisorRun
+    from pycluster.supervisor.supervision.display import make_display
+    from pycluster.supervisor.supervision.run import RunOptions, SupervisorRun
 
     options = RunOptions(
         lifeline=lifeline,

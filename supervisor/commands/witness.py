@@ -13,7 +13,6 @@ from pycluster.runtime.bind import PORT_MAX, main_host
 from pycluster.runtime.files import set_private_umask
 from pycluster.runtime.output import ignore_hangup
 from pycluster.runtime.processes import ProcessIdentity
-from pycluster.supervisor.advice import BIND_DEFAULT
 from pycluster.supervisor.commands.options import (
     YES_NO,
     host_options,
@@ -25,11 +24,12 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.plan.host_options import HostOptions, read_secret
-from pycluster.supervisor.plan.joining import JoiningHost, write_joined_state
-from pycluster.supervisor.plan.ports import check_bus_port
-from pycluster.supervisor.plan.up_options import UpOptions
-from pycluster.supervisor.renewal.successor import ReexecCommand
+from pycluster.supervisor.hints import BIND_DEFAULT
+from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
+from pycluster.supervisor.provisioning.joining import JoiningHost, write_joined_state
+from pycluster.supervisor.provisioning.ports import check_bus_port
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
 from pycluster.supervisor.settings.tls_settings import check_tls, with_absolute_files
 
 BUS_PORT_DEFAULT = 17_000

@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 
 import attrs
 
-from pycluster.supervisor.figures.overview import NodeRow
+from pycluster.supervisor.stats.overview import NodeRow
 
 
 @attrs.frozen(kw_only=True)

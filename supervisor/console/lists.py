@@ -5,10 +5,10 @@ from typing import Any
 
 import attrs
 
-from pycluster.supervisor.figures.gathering import NodeResult, Sample
-from pycluster.supervisor.figures.hot_keys import HotKey, HotKeysQuery, merge_hot_keys
 from pycluster.supervisor.report.key_names import format_key
 from pycluster.supervisor.report.node_replies import ProbeError, pack_command
+from pycluster.supervisor.stats.collector import NodeResult, Sample
+from pycluster.supervisor.stats.hot_keys import HotKey, HotKeysQuery, merge_hot_keys
 from pycluster.supervisor.web.credentials import is_denial
 
 ROWS_MAX = 10

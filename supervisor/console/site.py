@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from importlib import resources
 
-from pycluster.supervisor.console.watch import ClusterMonitor
+from pycluster.supervisor.console.monitor import ClusterMonitor
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.web.basic_auth import AuthResult, BasicAuth
 from pycluster.supervisor.web.credentials import Credentials
-from pycluster.supervisor.web.door import AuthResult, BasicAuth
 from pycluster.supervisor.web.http_server import Request, Response
 
 

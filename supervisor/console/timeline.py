@@ -6,9 +6,9 @@ from typing import Any
 
 import attrs
 
-from pycluster.supervisor.figures.gathering import Sample
-from pycluster.supervisor.figures.node_figures import NodeStats
-from pycluster.supervisor.figures.rates import Rates, histogram_delta, percentile
+from pycluster.supervisor.stats.collector import Sample
+from pycluster.supervisor.stats.node_stats import NodeStats
+from pycluster.supervisor.stats.rates import Rates, histogram_delta, percentile
 
 STEP_S = 10
 POINTS_MAX = 3_600 // STEP_S

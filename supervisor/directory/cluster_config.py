@@ -26,7 +26,7 @@ from pycluster.supervisor.settings.users import with_users
 from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
-    from pycluster.cluster.charter.common_settings import ClusterSettings
+    from pycluster.cluster.map.cluster_settings import ClusterSettings
 
 TLS_AUTH_CLIENTS = "tls-auth-clients"
 

@@ -1,6 +1,6 @@
 """Display names of nodes: the port for local nodes, and `HOST:PORT` for remote ones."""
 
-from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
+from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 

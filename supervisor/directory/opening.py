@@ -3,8 +3,8 @@
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.hints import format_command
 
 # Imported only for types: commands without a cluster, such as `node`, do not load its modules.
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ def open_cluster(path: Path) -> "tuple[ClusterDirectory, ClusterConfig]":
     If `restart --rolling` is replacing the supervisor, this waits for the new one.
     """
     from pycluster.supervisor.directory.layout import ClusterDirectory
-    from pycluster.supervisor.directory.renewal_turn import wait_for_new_supervisor
+    from pycluster.supervisor.directory.rolling_restart_lock import wait_for_new_supervisor
 
     directory = ClusterDirectory(path)
     wait_for_new_supervisor(directory)

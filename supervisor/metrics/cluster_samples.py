@@ -8,11 +8,11 @@ import attrs
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord, Role
 from pycluster.files.history import HISTORY_NAME, FailoverRecord, parse_failover_records, read_history
 from pycluster.runtime.release import VERSION
+from pycluster.supervisor.diagnostics.tail import Tail
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.figures.gathering import Sample
-from pycluster.supervisor.figures.node_figures import NodeStats
-from pycluster.supervisor.look.tail import Tail
-from pycluster.supervisor.metrics.page import MetricsPage, format_labels
+from pycluster.supervisor.metrics.exposition import MetricsPage, format_labels
+from pycluster.supervisor.stats.collector import Sample
+from pycluster.supervisor.stats.node_stats import NodeStats
 
 REASONS = ("exited", "handed over", "hung", "not heard", "stopped", "unreachable")
 """The reasons for a failover. Each counter is exported from 0, because Prometheus sees no increase in a

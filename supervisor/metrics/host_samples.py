@@ -2,9 +2,9 @@
 
 from pycluster.files.lease_page import read_page
 from pycluster.runtime import clock
+from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import load_persistent_state
-from pycluster.supervisor.metrics.page import MetricsPage, format_labels
+from pycluster.supervisor.metrics.exposition import MetricsPage, format_labels
 
 
 def add_hosts(page: MetricsPage, directory: ClusterDirectory) -> None:

@@ -6,9 +6,9 @@ from functools import lru_cache, partial
 
 from pycluster.runtime import clock
 from pycluster.runtime.info import PARSE_ERRORS
-from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
 from pycluster.supervisor.metrics.exporter_names import COUNTERS, GAUGES
-from pycluster.supervisor.metrics.page import MetricsPage, escape, format_labels, is_number
+from pycluster.supervisor.metrics.exposition import MetricsPage, escape, format_labels, is_number
+from pycluster.supervisor.stats.node_stats import Histogram, NodeStats
 
 COMMANDS_MAX = 150
 """Limit on the commands exported per node; the most frequently called ones are kept."""

@@ -12,21 +12,21 @@ import trio
 
 from pycluster.runtime import clock, logs
 from pycluster.runtime.limited_log import LimitedLog
-from pycluster.runtime.listening import listen_at
+from pycluster.runtime.trio_listeners import listen_at
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.figures.gathering import Collector
-from pycluster.supervisor.figures.node_figures import StatsQuery
 from pycluster.supervisor.metrics.certificate import CertificateExpiry
 from pycluster.supervisor.metrics.cluster_samples import FailoverCounters, add_cluster, instance_label
+from pycluster.supervisor.metrics.exposition import CONTENT_TYPE, MetricsPage, format_labels
 from pycluster.supervisor.metrics.host_samples import add_hosts
 from pycluster.supervisor.metrics.node_samples import add_node
-from pycluster.supervisor.metrics.page import CONTENT_TYPE, MetricsPage, format_labels
 from pycluster.supervisor.metrics.readiness import Readiness
-from pycluster.supervisor.web.door import AuthResult, BasicAuth
+from pycluster.supervisor.stats.collector import Collector
+from pycluster.supervisor.stats.node_stats import StatsQuery
+from pycluster.supervisor.web.basic_auth import AuthResult, BasicAuth
 from pycluster.supervisor.web.http_server import Request, Response
-from pycluster.supervisor.web.reception import HttpListener
+from pycluster.supervisor.web.listener import HttpListener
 
 log = logging.getLogger(__name__)
 
@@ -76,8 +76,8 @@ async def _serve(spec: MetricsSpec) -> None:
                 log.info("serving /metrics on port %d", spec.port)
             if spec.console_port:
                 # Imported lazily to keep startup fast; most clusters have no console.
+                from pycluster.supervisor.console.monitor import ClusterMonitor
                 from pycluster.supervisor.console.site import ConsoleSite
-                from pycluster.supervisor.console.watch import ClusterMonitor
 
                 monitor = ClusterMonitor(directory)
                 server = HttpListener(

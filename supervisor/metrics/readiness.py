@@ -10,9 +10,9 @@ from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
 from pycluster.cluster.view import Health, NodeId, NodeRecord, Role, ShardId
 from pycluster.files.lease_page import read_page
 from pycluster.runtime import clock
+from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import file_error
-from pycluster.supervisor.links.bus_watch import NoStatusError, query_bus
 
 BUS_TIMEOUT_S = 1.0
 CACHE_TTL_MS = 200

@@ -9,7 +9,7 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import effective_settings
-from pycluster.supervisor.processes.placement import core_claims_are_shared, cores_for
+from pycluster.supervisor.processes.cpu_affinity import core_claims_are_shared, cores_for
 
 
 def node_request(

@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from pycluster.supervisor.advice import BIND_DEFAULT
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.hints import BIND_DEFAULT
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.helper import HelperManager
 

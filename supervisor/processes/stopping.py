@@ -13,12 +13,12 @@ from pycluster.node.file_names import RESTART_NAME
 from pycluster.node.spec import STATUS_UNSAVED
 from pycluster.runtime import clock
 from pycluster.runtime.processes import ProcessIdentity
+from pycluster.supervisor.connections.probe import Target, execute, probe_nodes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.port_user import is_listening
-from pycluster.supervisor.links.probe import Target, execute, probe_nodes
-from pycluster.supervisor.processes.last_words import last_os_error
+from pycluster.supervisor.directory.port_owner import is_listening
+from pycluster.supervisor.processes.log_tail import last_os_error
 from pycluster.supervisor.processes.process import (
     KILL_TIMEOUT_MS,
     PROGRESS_INTERVAL_MS,

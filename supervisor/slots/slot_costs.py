@@ -6,11 +6,11 @@ from collections.abc import Mapping, Sequence
 
 import attrs
 
-from pycluster.cluster.charter.rebalancing import Transfer
+from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange
 from pycluster.cluster.view import ShardId
+from pycluster.supervisor.diagnostics.shards import Shard, query_primary
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look.shards import Shard, query_primary
 from pycluster.supervisor.report.node_replies import info_fields
 
 MEASUREMENT_S = 2.0

@@ -15,12 +15,12 @@ from typing import NoReturn, Self
 import anyio.to_thread
 
 from pycluster.runtime import clock
-from pycluster.supervisor.advice import plain_url
+from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
-from pycluster.supervisor.links import control
-from pycluster.supervisor.plan.ports import free_port_range
-from pycluster.supervisor.processes.tied import last_error_line, start_with_lifeline
+from pycluster.supervisor.hints import plain_url
+from pycluster.supervisor.processes.lifeline import last_error_line, start_with_lifeline
+from pycluster.supervisor.provisioning.ports import free_port_range
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
 from pycluster.supervisor.testing.port_retries import PortRetries
 

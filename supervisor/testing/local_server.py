@@ -12,7 +12,7 @@ from typing import Self
 from urllib.parse import quote
 
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
-from pycluster.supervisor.processes.tied import start_with_lifeline
+from pycluster.supervisor.processes.lifeline import start_with_lifeline
 from pycluster.supervisor.testing.port_retries import PortRetries
 
 HOST = "127.0.0.1"

@@ -8,8 +8,8 @@ import attrs
 import hiredis
 
 from pycluster.runtime.user_lines import DEFAULT_USER
-from pycluster.supervisor.figures.gathering import Query
 from pycluster.supervisor.report.node_replies import ProbeError, pack_command
+from pycluster.supervisor.stats.collector import Query
 
 F = TypeVar("F")
 

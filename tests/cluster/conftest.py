@@ -8,7 +8,7 @@ import pytest
 import redis
 from support.command_line import CommandLine
 
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 

@@ -25,9 +25,9 @@ from support.waiting import wait_until
 from pycluster.node._engine import check_rdb
 from pycluster.runtime.key_patterns import matcher
 from pycluster.supervisor.testing.local_cluster import LocalCluster
-from pycluster.transfer.backup.reading import Backup, open_backup
+from pycluster.transfer.backup.reader import Backup, open_backup
 from pycluster.transfer.backup.restore_run import RestorePlan, RestoreRun
-from pycluster.transfer.ends import cluster_endpoint
+from pycluster.transfer.endpoints import cluster_endpoint
 
 LIBRARY = "#!lua name=greetings\nredis.register_function('greet', function() return 'hello' end)"
 COUNTERS = 40

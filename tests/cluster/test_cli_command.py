@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 from support.command_line import CommandLine, pycluster
 
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 from pycluster.supervisor.shell.output import format_readable
 
 PASSWORD = "s3cret"

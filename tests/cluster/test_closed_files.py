@@ -5,7 +5,7 @@ import subprocess
 
 from support.command_line import CommandLine, pycluster
 
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 
 def test_other_users_reach_neither_sockets_nor_data(command_line: CommandLine) -> None:

@@ -18,8 +18,8 @@ from support.waiting import wait_until
 from pycluster.files.history import last_lines
 from pycluster.files.restarts import RESTARTS_NAME, SPARED, parse_hangs
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.state import load_cluster_map
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 ODD_KEY = "<img src=x onerror=alert(1)>"
 

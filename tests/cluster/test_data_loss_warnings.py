@@ -9,7 +9,7 @@ from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.ports import free_port
 from support.waiting import wait_until
 
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 MIB = 1 << 20
 PROMPT = "Continue? [y/N]"

@@ -10,8 +10,8 @@ import redis
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
 
 from pycluster.runtime.processes import ProcessIdentity
+from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.links import control
 from pycluster.supervisor.processes.process import wait_for_exit
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 

@@ -14,12 +14,12 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.files.first_state import STATE_NAME
-from pycluster.supervisor.advice import format_command
+from pycluster.files.initial_state import STATE_NAME
+from pycluster.supervisor.diagnostics.checks import run_checks
+from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.look.examination import run_checks
-from pycluster.supervisor.look.findings import Finding
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 
 def test_doctor_closes_a_slot_and_makes_a_lost_state_again(

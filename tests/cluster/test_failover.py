@@ -15,10 +15,10 @@ from support.waiting import wait_until
 
 from pycluster.client import Cluster, key_slot
 from pycluster.files.history import HISTORY_NAME, FailoverRecord, read_history
+from pycluster.supervisor.connections.bus_watchdog import query_bus_status
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.state import load_cluster_map
-from pycluster.supervisor.links.bus_watch import query_bus_status
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.provisioning.ports import free_port_range
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
 
 Up = Callable[..., int]

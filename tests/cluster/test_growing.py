@@ -19,9 +19,9 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Cluster
 from pycluster.cluster.slots import SLOT_COUNT, key_slot
+from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.links import control
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 Up = Callable[..., int]
 

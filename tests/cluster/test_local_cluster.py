@@ -15,9 +15,9 @@ from pycluster.supervisor import LocalCluster
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.plan.ports import free_port_range
-from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.processes.process import wait_for_exit
+from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 pytest_plugins = ["pytester"]
 

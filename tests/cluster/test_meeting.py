@@ -13,7 +13,7 @@ from support.lone_node import guessed, lone_node, opens
 from support.waiting import wait_until
 
 from pycluster.runtime.member_login import INTERNAL_USER
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 PASSWORD = "a password"
 

@@ -14,7 +14,7 @@ from packages.memcached_server import MemcachedCluster
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 from pycluster.supervisor.wording import pluralize
 
 

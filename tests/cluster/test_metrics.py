@@ -19,7 +19,7 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 EXPORTER_SERIES = Path(__file__).parents[1] / "data" / "redis_exporter.txt"
 """What redis_exporter 1.99 shows of a Valkey 9.1 in a cluster: each series with the names of its labels."""

@@ -15,7 +15,7 @@ from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.processes import running
 
 from pycluster.node.spec import STATUS_UNSAVED
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 
 @contextmanager

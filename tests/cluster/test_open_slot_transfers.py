@@ -18,13 +18,13 @@ from support.waiting import wait_until
 
 from pycluster.client import Address, Cluster
 from pycluster.supervisor.testing.local_cluster import LocalCluster
-from pycluster.transfer.backup import taking
-from pycluster.transfer.backup.image_link import SnapshotLink
+from pycluster.transfer.backup import snapshotter
+from pycluster.transfer.backup.key_restorer import KeyRestorer, RestoreOptions
 from pycluster.transfer.backup.manifest import Manifest
-from pycluster.transfer.backup.reading import open_backup
-from pycluster.transfer.backup.restoring import KeyRestorer, RestoreOptions
-from pycluster.transfer.backup.writing import FolderWriter
-from pycluster.transfer.ends import cluster_endpoint
+from pycluster.transfer.backup.reader import open_backup
+from pycluster.transfer.backup.snapshot_link import SnapshotLink
+from pycluster.transfer.backup.writer import FolderWriter
+from pycluster.transfer.endpoints import cluster_endpoint
 from pycluster.transfer.errors import SourceError
 
 SLOT = 3300
@@ -105,13 +105,13 @@ def target() -> Iterator[LocalCluster]:
 
 @pytest.fixture(autouse=True)
 def _no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(taking, "ROUND_PAUSE_S", 0)
+    monkeypatch.setattr(snapshotter, "ROUND_PAUSE_S", 0)
 
 
 def back_up(pair: Pair, folder: Path) -> None:
     with Cluster("127.0.0.1", port_of(pair.old)) as client, FolderWriter(folder / "backup") as writer:
         client.connect()
-        data = taking.Snapshotter(writer, lambda _done, _total: None).take(client)
+        data = snapshotter.Snapshotter(writer, lambda _done, _total: None).take(client)
         writer.finish(Manifest(release="", unix_ms=0, source="", data=(data,)))
 
 
@@ -132,9 +132,9 @@ def around_first_image(
     monkeypatch: pytest.MonkeyPatch, pair: Pair, before: Callable[[], None], after: Callable[[], None]
 ) -> None:
     """Have something happen just before the first image of the owner's shard begins, and just after."""
-    begin, turns = taking.Snapshotter._start_snapshot, [True]
+    begin, turns = snapshotter.Snapshotter._start_snapshot, [True]
 
-    def begin_amid(self: taking.Snapshotter, origin: Any, primary: Address) -> SnapshotLink:
+    def begin_amid(self: snapshotter.Snapshotter, origin: Any, primary: Address) -> SnapshotLink:
         if primary.port != port_of(pair.old) or not turns:
             return begin(self, origin, primary)
         turns.clear()
@@ -143,7 +143,7 @@ def around_first_image(
         after()
         return link
 
-    monkeypatch.setattr(taking.Snapshotter, "_start_snapshot", begin_amid)
+    monkeypatch.setattr(snapshotter.Snapshotter, "_start_snapshot", begin_amid)
 
 
 def test_a_slot_that_was_left_open_is_backed_up_whole(
@@ -200,7 +200,7 @@ def test_keys_that_go_back_between_the_two_images_are_backed_up(
 def test_a_backup_that_cannot_have_an_open_slot_says_what_helps(
     pair: Pair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(taking, "ROUNDS_MAX", 2)
+    monkeypatch.setattr(snapshotter, "ROUNDS_MAX", 2)
     pair.old.execute_command("CLUSTER SETSLOT", SLOT, "MIGRATING", id_of(pair.new))
     with pytest.raises(SourceError, match=r"slots 3300 are open.*redis-cli --cluster fix"):
         back_up(pair, tmp_path)
@@ -210,7 +210,7 @@ def test_a_backup_that_cannot_have_an_open_slot_says_what_helps(
 def test_a_backup_does_not_pass_over_keys_of_a_slot_that_only_its_owner_has_closed(
     pair: Pair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(taking, "ROUNDS_MAX", 2)
+    monkeypatch.setattr(snapshotter, "ROUNDS_MAX", 2)
     pair.open()
     pair.move(KEYS[:6])
     pair.old.execute_command("CLUSTER SETSLOT", SLOT, "STABLE")

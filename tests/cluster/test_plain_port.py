@@ -20,7 +20,7 @@ from support.ports import free_port
 from support.processes import running
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 

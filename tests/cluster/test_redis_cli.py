@@ -18,7 +18,7 @@ from support.programs import installed
 from support.waiting import wait_until
 
 from pycluster.client import Cluster
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 KEYS = 2_000
 

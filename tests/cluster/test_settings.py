@@ -12,11 +12,11 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.bus.spec import spec_fields_from_settings
-from pycluster.files.first_state import STATE_NAME
+from pycluster.files.initial_state import STATE_NAME
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.records import read_record
-from pycluster.supervisor.plan.ports import free_port_range
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 Up = Callable[..., int]
 

@@ -25,9 +25,9 @@ from pycluster.client.options import ClientOptions
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer import freshness
-from pycluster.transfer.backup import origins, taking
+from pycluster.transfer.backup import snapshotter, sources
 from pycluster.transfer.backup.manifest import Manifest
-from pycluster.transfer.backup.writing import FolderWriter
+from pycluster.transfer.backup.writer import FolderWriter
 from pycluster.transfer.errors import SourceError, StaleError
 from pycluster.transfer.freshness import Position, Verifier
 from pycluster.transfer.progress import PlainProgress
@@ -61,9 +61,9 @@ def cluster() -> Iterator[LocalCluster]:
 def impatient() -> Iterator[None]:
     """Give up after the first attempt, where a failure is expected."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(taking, "ROUNDS_MAX", 1)
+        patch.setattr(snapshotter, "ROUNDS_MAX", 1)
         patch.setattr(freshness, "WAIT_TIMEOUT_MS", 0)
-        patch.setattr(origins, "REPLICA_WAIT_MS", 0)
+        patch.setattr(sources, "REPLICA_WAIT_MS", 0)
         yield
 
 
@@ -83,7 +83,7 @@ def address_of(client: Any) -> Address:
 def back_up(source: Address, folder: Path) -> bytes:
     """Take a backup, and return the contents of its dump files."""
     with Cluster(*source, timeout_s=2) as client, FolderWriter(folder) as writer:
-        data = taking.Snapshotter(writer, lambda _done, _total: None).take(client)
+        data = snapshotter.Snapshotter(writer, lambda _done, _total: None).take(client)
         writer.finish(Manifest(release="", unix_ms=0, source="", data=(data,)))
     return b"".join(path.read_bytes() for path in folder.glob("*.rdb"))
 

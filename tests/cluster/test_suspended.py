@@ -12,8 +12,8 @@ from support.command_line import CommandLine
 from support.processes import running
 
 from pycluster.supervisor.commands.down import stop_cluster
+from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.links import control
 
 Up = Callable[..., int]
 

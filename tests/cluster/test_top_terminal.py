@@ -15,8 +15,8 @@ from support.command_line import COMMAND_TIMEOUT_S, pycluster
 from support.waiting import wait_until
 
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.plan.ports import free_port_range
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 HEADLINE = b" is down "
 MAIN_SCREEN, VISIBLE_CURSOR = b"\x1b[?1049l", b"\x1b[?25h"

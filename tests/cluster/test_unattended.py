@@ -13,8 +13,8 @@ from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.processes import running
 from support.waiting import wait_until
 
-from pycluster.supervisor.links import control
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 Up = Callable[..., int]
 

@@ -10,7 +10,7 @@ from support.command_line import CommandLine
 from support.loaded_commands import run_command
 from support.waiting import wait_until
 
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 HOSTILE = "\x1b]0;title\x07\x9b2J\u202e[/x]"
 ESCAPED = r"\x1b]0;title\x07\u009b2J\u202e[/x]"

@@ -13,12 +13,12 @@ from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.processes import running
 from support.waiting import wait_until
 
+from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.links import control
-from pycluster.supervisor.plan.ports import free_port_range
-from pycluster.supervisor.renewal.replacement import replace_supervisor
-from pycluster.supervisor.renewal.successor import ReexecCommand
+from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
+from pycluster.supervisor.rolling_restart.replacement import replace_supervisor
 
 Up = Callable[..., int]
 

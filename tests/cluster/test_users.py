@@ -10,7 +10,7 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 Up = Callable[..., int]
 

@@ -13,7 +13,7 @@ from support.waiting import wait_until
 
 from pycluster.chaos.hosts import load_persistent_state
 from pycluster.chaos.namespaces import Machine
-from pycluster.cluster.charter.charter import ClusterMap
+from pycluster.cluster.map.cluster_map import ClusterMap
 
 PORT, BUS_PORT = 7000, 17000
 

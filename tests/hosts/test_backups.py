@@ -12,7 +12,7 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
-from pycluster.supervisor.look.host_notes import lease_problem
+from pycluster.supervisor.diagnostics.hosts import lease_problem
 
 PLAIN_PORT, NEW_PORT = 6379, 6380
 DUMPS = [f"port-{PLAIN_PORT}.rdb", "slots-0-16383.rdb"]

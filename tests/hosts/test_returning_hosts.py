@@ -8,7 +8,7 @@ from hosts.machines import Host, wait_for_copies, wait_for_voters
 from support.waiting import wait_until
 
 from pycluster.chaos.hosts import load_persistent_state
-from pycluster.files.first_state import STATE_NAME
+from pycluster.files.initial_state import STATE_NAME
 from pycluster.supervisor.directory import adoption
 
 MANY_KEYS, AT_ONCE = 200_000, 20_000

@@ -11,7 +11,7 @@ PRELUDES = {
     # Its examples go on from the first one.
     "client.md": "from pycluster.client import Cluster\ncluster = Cluster()\n",
     # It shows a few lines of the source.
-    "contributing.md": """from pycluster.client.commands.building import request
+    "contributing.md": """from pycluster.client.commands.builders import request
 from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
 """,

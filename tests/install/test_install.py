@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 # On a machine where cargo has something left to compile, that takes minutes.

@@ -21,8 +21,8 @@ from pycluster.chaos.workload import connector
 from pycluster.cluster.slots import key_slot
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.plan.ports import free_port_range
 from pycluster.supervisor.processes.process import wait_for_exit
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 ANSWER_S = 60
 PORTS_TO_GROW = 6

@@ -8,13 +8,13 @@ from hypothesis import strategies as st
 from unit.cluster.cluster_strategies import instances
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
-from pycluster.cluster.charter.charter import HostRecord
+from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.cluster.host import Host
+from pycluster.cluster.map.cluster_map import HostRecord
+from pycluster.cluster.messages import incarnations as run_messages
 from pycluster.cluster.messages import peers as peer_messages
-from pycluster.cluster.messages import runs as run_messages
 from pycluster.cluster.messages.local import is_message_class
 from pycluster.cluster.rules import FailoverRules
-from pycluster.cluster.votes.memory import initial_state
 
 PEERS = ("b" * 40, "c" * 40)
 KINDS = [

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pycluster.cluster.charter.rebalancing import (
+from pycluster.cluster.map.rebalancing import (
     UNIFORM_COSTS,
     NoRecipientError,
     Transfer,

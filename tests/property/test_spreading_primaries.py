@@ -6,7 +6,7 @@ from collections import Counter
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pycluster.cluster.care.spreading_primaries import ShardPlacement, balance_primaries
+from pycluster.cluster.controller.primary_balancing import ShardPlacement, balance_primaries
 
 
 def shard(number: int, *hosts: str) -> ShardPlacement:

@@ -15,7 +15,7 @@ from support.server_program import COMMAND, END_TIMEOUT_S, READY, executable, se
 from support.waiting import wait_until
 
 from pycluster.runtime.processes import ProcessIdentity
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 pytest_plugins = ["pytester"]
 

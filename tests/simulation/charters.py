@@ -1,6 +1,6 @@
 """Charters of new clusters on several hosts."""
 
-from pycluster.cluster.charter.charter import ClusterMap, HostRecord, MemberRecord, ShardRecord
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord, MemberRecord, ShardRecord
 from pycluster.cluster.slots import split_evenly
 
 CLUSTER_ID = "c" * 40

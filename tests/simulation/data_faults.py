@@ -8,8 +8,8 @@ from simulation.hosts import SimulatedHost
 from simulation.processes import Process
 from simulation.world import Files, World
 
+from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.view import NodeId
-from pycluster.cluster.votes.memory import PersistentState
 
 BACKUP_MS = 4_000
 

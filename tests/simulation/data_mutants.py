@@ -22,15 +22,15 @@ from simulation.mutant import Mutant
 from simulation.processes import Process
 from simulation.world import World
 
-from pycluster.cluster.care import candidates, run_table, succession
-from pycluster.cluster.care.candidates import FILE_TIME_TOLERANCE_MS
-from pycluster.cluster.care.health import NodeHealth
-from pycluster.cluster.care.migrations import MigrationScheduler
-from pycluster.cluster.care.reporter import HostReporter
-from pycluster.cluster.charter.charter import Incarnation, ShardRecord
-from pycluster.cluster.copies import is_up_to_date
+from pycluster.cluster.controller import candidates, failover, incarnation_table
+from pycluster.cluster.controller.candidates import FILE_TIME_TOLERANCE_MS
+from pycluster.cluster.controller.migration_scheduler import MigrationScheduler
+from pycluster.cluster.controller.node_health import NodeHealth
+from pycluster.cluster.controller.reporter import HostReporter
+from pycluster.cluster.map.cluster_map import Incarnation, ShardRecord
+from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
 from pycluster.cluster.messages.peers import Ballot
-from pycluster.cluster.messages.runs import IncarnationReport, ReplicationState
+from pycluster.cluster.replication_position import is_up_to_date
 
 
 def _is_linked(copy: IncarnationReport | None, leader: Incarnation | None, _owner: object) -> bool:
@@ -84,7 +84,7 @@ DATA_MUTANTS = (
     ),
     Mutant(
         name="a copy counts while its link is up now and then",
-        patches=((run_table, "is_up_to_date", _is_linked),),
+        patches=((incarnation_table, "is_up_to_date", _is_linked),),
         shown_by=host_is_lost_while_link_flaps,
         seed=1,
     ),
@@ -102,7 +102,7 @@ DATA_MUTANTS = (
     ),
     Mutant(
         name="what has ended has no more to show",
-        patches=((succession.Failover, "_awaited", _wait_for_nobody),),
+        patches=((failover.Failover, "_awaited", _wait_for_nobody),),
         shown_by=confirmed_on_two_disks,
         seed=1,
     ),
@@ -156,7 +156,7 @@ DATA_MUTANTS = (
     ),
     Mutant(
         name="every replica may lead",
-        patches=((succession, "collect_candidates", _look_at_all_alike),),
+        patches=((failover, "collect_candidates", _look_at_all_alike),),
         shown_by=replica_may_not_lead,
         seed=1,
     ),

@@ -15,7 +15,7 @@ from simulation.staging import (
 )
 from simulation.world import NODE_TIMEOUT_MS, World
 
-from pycluster.cluster.charter.rebalancing import Transfer
+from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.slots import compress
 
 

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
-from pycluster.cluster.messages.runs import ExportDirective, ExportReport
+from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
+from pycluster.cluster.messages.incarnations import ExportDirective, ExportReport
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import SlotImport
 

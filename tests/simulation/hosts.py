@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING
 import attrs
 from simulation.processes import Process
 
-from pycluster.cluster.care.deposed import DeposedPrimaries
-from pycluster.cluster.care.health import CHECKS_PER_TIMEOUT, HelloRefusedError
-from pycluster.cluster.charter.charter import HostId, Incarnation
+from pycluster.cluster.consensus.leases import LEASE_MS
+from pycluster.cluster.consensus.outbox import Envelope
+from pycluster.cluster.consensus.persistent_state import PersistentState
+from pycluster.cluster.controller.deposed import DeposedPrimaries
+from pycluster.cluster.controller.node_health import CHECKS_PER_TIMEOUT, HelloRefusedError
 from pycluster.cluster.host import Host
+from pycluster.cluster.map.cluster_map import HostId, Incarnation
+from pycluster.cluster.messages.incarnations import ExportDirective, FinalPosition, NodeDirective
 from pycluster.cluster.messages.peers import LeaseRequest
-from pycluster.cluster.messages.runs import ExportDirective, FinalPosition, NodeDirective
 from pycluster.cluster.step import Step
-from pycluster.cluster.votes.leases import LEASE_MS
-from pycluster.cluster.votes.memory import PersistentState
-from pycluster.cluster.votes.outbox import Envelope
 
 if TYPE_CHECKING:
     from simulation.world import World

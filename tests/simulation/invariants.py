@@ -10,11 +10,11 @@ from simulation.measures import Forward
 from simulation.slot_writers import BrokenRuleError as BrokenRuleError
 from simulation.slot_writers import SlotWriters
 
-from pycluster.cluster.charter.charter import ClusterMap, HostId
+from pycluster.cluster.consensus.persistent_state import PersistentState
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.peers import Accepted, Ballot, Promise
 from pycluster.cluster.view import ShardId
-from pycluster.cluster.votes.memory import PersistentState
 from pycluster.runtime.frames import FRAME_BYTES_MAX
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ import attrs
 from simulation.exports import Entry
 from simulation.slot_writers import BrokenRuleError
 
-from pycluster.bus.runner.watched import OffsetHistory
-from pycluster.cluster.copies import MAX_REPLICA_LAG_MS
+from pycluster.bus.runner.watched_process import OffsetHistory
+from pycluster.cluster.replication_position import MAX_REPLICA_LAG_MS
 from pycluster.cluster.view import ShardId
 
 if TYPE_CHECKING:

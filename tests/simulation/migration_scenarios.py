@@ -9,7 +9,7 @@ from simulation.runs import check_healed
 from simulation.staging import coordinator_of, cut_off, hand_over, have_coordinator, owner_of, started
 from simulation.world import World
 
-from pycluster.cluster.charter.rebalancing import Transfer
+from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.slots import compress
 
 

@@ -29,22 +29,22 @@ from simulation.voter_scenarios import (
     yesterdays_memory,
 )
 
-from pycluster.cluster.care import candidates, succession
-from pycluster.cluster.care.deposed import DeposedPrimaries
-from pycluster.cluster.care.gossip import Gossip
-from pycluster.cluster.care.run_table import IncarnationTable
-from pycluster.cluster.care.sync_set import InSyncSetTracker
-from pycluster.cluster.charter import amendment
-from pycluster.cluster.charter.changes import ChangeInSyncSet
-from pycluster.cluster.charter.charter import ClusterMap, Incarnation, MemberRecord, ShardRecord
+from pycluster.cluster.consensus import leases, proposer
+from pycluster.cluster.consensus.outbox import Outbox
+from pycluster.cluster.consensus.stale_state import StaleStateCheck
+from pycluster.cluster.controller import candidates, failover
+from pycluster.cluster.controller.deposed import DeposedPrimaries
+from pycluster.cluster.controller.gossip import Gossip
+from pycluster.cluster.controller.in_sync_set import InSyncSetTracker
+from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.host import Host
+from pycluster.cluster.map import delta
+from pycluster.cluster.map.changes import ChangeInSyncSet
+from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.messages import peers
+from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.messages.peers import LeaseRequest, Promise
-from pycluster.cluster.messages.runs import NodeDirective
 from pycluster.cluster.rules import FailoverRules
-from pycluster.cluster.votes import ballots, leases
-from pycluster.cluster.votes.outbox import Outbox
-from pycluster.cluster.votes.recollection import StaleStateCheck
 
 
 def _send_promises_at_once(self: Outbox, to: str, message: object) -> None:
@@ -54,10 +54,10 @@ def _send_promises_at_once(self: Outbox, to: str, message: object) -> None:
         _send_saved(self, to, message)
 
 
-def _change_at_once(self: ballots.Coordinator, *args: Any, **kwargs: Any) -> None:
+def _change_at_once(self: proposer.Coordinator, *args: Any, **kwargs: Any) -> None:
     _handle_promise(self, *args, **kwargs)
     state = self._state
-    if isinstance(state, ballots._Leading) and state.proposed is state.cluster_map:
+    if isinstance(state, proposer._Leading) and state.proposed is state.cluster_map:
         state.proposed = None
         self._on_commit(state.cluster_map)
 
@@ -117,7 +117,7 @@ def _call_it_level(self: Exports, process: Process) -> object:
 
 _report_export = Exports.report
 _send_saved = Outbox.send_after_save
-_handle_promise = ballots.Coordinator.handle_promise
+_handle_promise = proposer.Coordinator.handle_promise
 _handle_request = leases.LeaseGrantor.handle_request
 _report = leases.LeaseGrantor.report
 _begin_giving = leases.LeaseGrantor.__init__
@@ -156,7 +156,7 @@ MUTANTS = (
     ),
     Mutant(
         name="a coordinator changes something before the version that it found counts",
-        patches=((ballots.Coordinator, "handle_promise", _change_at_once),),
+        patches=((proposer.Coordinator, "handle_promise", _change_at_once),),
         shown_by=found_version_is_lost,
         seed=45,
     ),
@@ -211,7 +211,7 @@ MUTANTS = (
     ),
     Mutant(
         name="an owner that restarts leads from its files though a copy lives",
-        patches=((succession, "collect_candidates", _hear_the_owner_alone),),
+        patches=((failover, "collect_candidates", _hear_the_owner_alone),),
         shown_by=attrs.evolve(EVENTUAL, only=("kill_node",)),
     ),
     Mutant(
@@ -246,7 +246,7 @@ MUTANTS = (
     ),
     Mutant(
         name="voters change twice within a lease",
-        patches=((ballots, "GRANT_MS", 0),),
+        patches=((proposer, "GRANT_MS", 0),),
         shown_by=voters_change_twice,
     ),
     Mutant(
@@ -267,7 +267,7 @@ MUTANTS = (
     ),
     Mutant(
         name="what has changed is entered whatever was there before",
-        patches=((amendment, "_digest_matches", lambda *_args: True),),
+        patches=((delta, "_digest_matches", lambda *_args: True),),
         shown_by=missed_version,
     ),
     Mutant(

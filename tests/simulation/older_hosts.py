@@ -4,8 +4,8 @@ from typing import Any
 
 import attrs
 
-from pycluster.cluster.charter.charter import ClusterMap
-from pycluster.cluster.charter.common_settings import NO_SETTINGS
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.cluster_settings import NO_SETTINGS
 
 VERSION_KNOWN_MAX = 2
 

@@ -19,7 +19,7 @@ from simulation.staging import (
 )
 from simulation.world import NODE_TIMEOUT_MS
 
-from pycluster.cluster.charter.charter import Incarnation
+from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.messages.peers import CommittedMap
 
 

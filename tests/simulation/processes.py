@@ -7,9 +7,9 @@ import attrs
 from simulation.exports import Entry, Export, Removed, find_import, written
 from simulation.measures import Counting
 
-from pycluster.bus.runner.watched import OffsetHistory
-from pycluster.cluster.charter.charter import ClusterMap, Incarnation, ShardRecord
-from pycluster.cluster.messages.runs import (
+from pycluster.bus.runner.watched_process import OffsetHistory
+from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation, ShardRecord
+from pycluster.cluster.messages.incarnations import (
     ExportDirective,
     ExportReport,
     NodeDirective,

@@ -7,9 +7,9 @@ from simulation.faults import Faults
 from simulation.invariants import BrokenRuleError
 from simulation.world import NODE_TIMEOUT_MS, World
 
-from pycluster.cluster.care.charter_view import build_view
-from pycluster.cluster.care.health import LocalNodeState
-from pycluster.cluster.care.succession import BACKOFF_MAX_MS
+from pycluster.cluster.controller.failover import BACKOFF_MAX_MS
+from pycluster.cluster.controller.node_health import LocalNodeState
+from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.messages.peers import NodeGossip
 
 BEGIN_MS = 3_000

@@ -7,8 +7,8 @@ from simulation.invariants import BrokenRuleError
 from simulation.processes import Process
 from simulation.world import NODE_TIMEOUT_MS, World
 
-from pycluster.cluster.charter.charter import ClusterMap
 from pycluster.cluster.host import Host
+from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.peers import Accept, AcceptDelta, CommittedDelta, CommittedMap, Prepare
 
 NEWS_OF_CLUSTER_MAPS = (Accept, AcceptDelta, CommittedDelta, CommittedMap, Prepare)

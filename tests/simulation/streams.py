@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from simulation.processes import Process
 
-from pycluster.cluster.messages.runs import ProbeReport
+from pycluster.cluster.messages.incarnations import ProbeReport
 
 if TYPE_CHECKING:
     from simulation.world import World

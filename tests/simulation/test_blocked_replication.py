@@ -12,8 +12,8 @@ from simulation.processes import Process
 from simulation.runs import Plan, play
 from simulation.staging import coordinator_of, hand_over, newest_cluster_map, owner_of, started, wait
 
-from pycluster.cluster.care import partition_failover
-from pycluster.cluster.care.replication_report import acknowledgement_waits, replication_stalls
+from pycluster.cluster.controller import partition_failover
+from pycluster.cluster.controller.replication_report import acknowledgement_waits, replication_stalls
 
 FAILOVER_MS = 9_000
 

@@ -9,7 +9,7 @@ from simulation.world import World
 
 from pycluster.bus.peers.handshake import MAC_BYTES
 from pycluster.bus.peers.links import CachingEncoder
-from pycluster.cluster.charter.charter import HostId, Incarnation
+from pycluster.cluster.map.cluster_map import HostId, Incarnation
 from pycluster.cluster.view import Health
 
 START_MS = 5_000

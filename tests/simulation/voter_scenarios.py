@@ -18,12 +18,12 @@ from simulation.staging import (
 )
 from simulation.world import NODE_TIMEOUT_MS, World
 
-from pycluster.cluster.charter.changes import AddHost, AtomicChanges, Change, ChangeVoter
-from pycluster.cluster.charter.charter import HostRecord
-from pycluster.cluster.charter.member_changes import AddMember
-from pycluster.cluster.charter.setting_changes import ChangeSettings
+from pycluster.cluster.consensus.leases import GRANT_MS, LEASE_MS
+from pycluster.cluster.map.changes import AddHost, AtomicChanges, Change, ChangeVoter
+from pycluster.cluster.map.cluster_map import HostRecord
+from pycluster.cluster.map.member_changes import AddMember
+from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.cluster.messages.peers import Accept, AcceptDelta
-from pycluster.cluster.votes.leases import GRANT_MS, LEASE_MS
 
 
 def missed_version(seed: int) -> None:

@@ -8,13 +8,13 @@ from simulation.charters import identifier
 from simulation.exports import written
 from simulation.world import World
 
-from pycluster.cluster.charter.changes import ChangeVoter
-from pycluster.cluster.charter.member_changes import AddMember
-from pycluster.cluster.charter.rebalancing import Transfer
-from pycluster.cluster.charter.setting_changes import ChangeSettings
+from pycluster.cluster.consensus.proposer import Proposal
+from pycluster.cluster.map.changes import ChangeVoter
+from pycluster.cluster.map.member_changes import AddMember
+from pycluster.cluster.map.rebalancing import Transfer
+from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.cluster.slots import compress
 from pycluster.cluster.view import ShardId
-from pycluster.cluster.votes.ballots import Proposal
 
 
 class UpOptions:

@@ -14,12 +14,12 @@ from simulation.older_hosts import as_heard
 from simulation.processes import Process
 from simulation.streams import Streams
 
-from pycluster.cluster.care.handover import Switchover
-from pycluster.cluster.charter.charter import ClusterMap, HostId, Incarnation, MemberRecord
-from pycluster.cluster.messages.runs import CleanShutdown
+from pycluster.cluster.consensus.persistent_state import initial_state
+from pycluster.cluster.controller.switchover import Switchover
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation, MemberRecord
+from pycluster.cluster.messages.incarnations import CleanShutdown
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId, ShardId
-from pycluster.cluster.votes.memory import initial_state
 
 NODE_TIMEOUT_MS = 2_000
 WRITE_MS = 30.0

@@ -15,7 +15,11 @@ from pycluster.chaos.namespaces import enter_network
 from pycluster.supervisor.cli import COMMANDS, main
 
 # One process has loaded all commands, with what `up` and `node` load later, and is forked for each.
-LATER = ("pycluster.supervisor.tree.run", "pycluster.supervisor.tree.display", "pycluster.node.standalone")
+LATER = (
+    "pycluster.supervisor.supervision.run",
+    "pycluster.supervisor.supervision.display",
+    "pycluster.node.standalone",
+)
 _loaded = multiprocessing.get_context("forkserver")
 _loaded.set_forkserver_preload([*(module for module, _ in COMMANDS.values()), *LATER])
 # The status of a process can be read once, and whoever starts another one reads it as well.

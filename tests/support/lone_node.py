@@ -13,7 +13,7 @@ import redis
 from support.command_line import pycluster
 from support.waiting import wait_until
 
-from pycluster.supervisor.links.node_login import log_in_blocking
+from pycluster.supervisor.connections.node_login import log_in_blocking
 
 
 @contextmanager

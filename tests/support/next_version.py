@@ -32,7 +32,7 @@ def make_next_version(folder: Path) -> None:
     facts.parent.mkdir()
     facts.write_text(f"Metadata-Version: 2.1\nName: pycluster\nVersion: {NEXT}\n")
 
-    _edit(package / "cluster/charter/charter.py", "    is_out: bool = False\n", '    zone: str = "north"\n')
+    _edit(package / "cluster/map/cluster_map.py", "    is_out: bool = False\n", '    zone: str = "north"\n')
     _edit(package / "cluster/messages/versions.py", "import LATER\n", MESSAGE)
     links = package / "bus/peers/links.py"
     _edit(links, "import PeerQueue\n", "from pycluster.cluster.messages.versions import Greeting\n")

@@ -2,7 +2,7 @@
 
 import os
 
-from pycluster.supervisor.plan import ports
+from pycluster.supervisor.provisioning import ports
 
 
 def free_port() -> int:

@@ -7,7 +7,7 @@ from typing import Self
 
 from pycluster.bus.process import SOCKET_NAME
 from pycluster.client import Cluster
-from pycluster.cluster.charter.rebalancing import Transfer
+from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.requests import RequestDone, TransferProgress, TransferSlots
 from pycluster.cluster.slots import SlotRange

@@ -21,8 +21,8 @@ from upgrade.programs import BuiltLine, builds_of_nodes
 
 from pycluster.chaos.namespaces import Lan
 from pycluster.chaos.workload import connector
-from pycluster.supervisor.look.versions import incompatible_nodes
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.diagnostics.versions import incompatible_nodes
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 NODES, REPLICAS = 4, 1
 PASSWORD = "a password"
@@ -166,7 +166,7 @@ def test_settings_of_all_hosts_wait_for_the_last_one_and_let_no_earlier_version_
     change = ("config", "set", "hz", "20")
     install(installed[0], HERE / ".venv")
     first.line.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
-    if (before / "cluster/charter/common_settings.py").exists():
+    if (before / "cluster/map/cluster_settings.py").exists():
         # The earlier version has cluster-wide settings, so it must follow them, and can be installed again.
         first.line.succeed(*change)
         assert second.node().config_get("hz") == {"hz": "20"}

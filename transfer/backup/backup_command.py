@@ -19,7 +19,7 @@ from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import make_progress
 from pycluster.supervisor.wording import pluralize
-from pycluster.transfer.ends import (
+from pycluster.transfer.endpoints import (
     TLS_URL_EXAMPLE,
     Endpoint,
     all_endpoints,
@@ -31,7 +31,7 @@ from pycluster.transfer.options import SingleEndpointCommand, reject_url
 
 if TYPE_CHECKING:
     from pycluster.transfer.backup.manifest import Manifest
-    from pycluster.transfer.backup.writing import BackupWriter
+    from pycluster.transfer.backup.writer import BackupWriter
 
 STREAM = "-"
 TIMEOUT_S = 10.0
@@ -67,7 +67,7 @@ def backup(*, place: str, path: Path, source: str | None, password_file: str | N
     """
     from pycluster.client import ClusterError
     from pycluster.client.errors import UsageError
-    from pycluster.transfer.backup.writing import FolderWriter, StreamWriter
+    from pycluster.transfer.backup.writer import FolderWriter, StreamWriter
     from pycluster.transfer.errors import TransferError
 
     started_ms = clock.monotonic_ms()
@@ -114,7 +114,7 @@ def _cluster_sources(
 
     Endpoints are keyed by plain port. Port 0 stands for the sharded keyspace.
     """
-    from pycluster.transfer.backup.kept_settings import portable_settings
+    from pycluster.transfer.backup.saved_settings import portable_settings
 
     _directory, config = open_running_cluster(path)
     cluster_fields = {
@@ -141,8 +141,8 @@ def _write_backup(
 ) -> "Manifest":
     """Write the backup and return its manifest."""
     from pycluster.transfer.backup.manifest import Manifest
-    from pycluster.transfer.backup.origins import fetch_settings, fetch_users
-    from pycluster.transfer.backup.taking import Snapshotter
+    from pycluster.transfer.backup.snapshotter import Snapshotter
+    from pycluster.transfer.backup.sources import fetch_settings, fetch_users
 
     started_ms = clock.unix_ms()
     with ExitStack() as stack, make_progress("copying") as progress:

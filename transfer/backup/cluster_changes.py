@@ -5,20 +5,23 @@ from pathlib import Path
 
 import attrs
 
-from pycluster.cluster.charter.setting_changes import ChangeSettings
+from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.runtime.text import split_on_spaces
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, user_name
-from pycluster.supervisor.claiming.checks import check_maxclients, check_memory_shares, validated_config
-from pycluster.supervisor.claiming.claim import claim
+from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.links import control
-from pycluster.supervisor.plan.common_change import check_nodes
-from pycluster.supervisor.plan.common_request import change_cluster_wide
-from pycluster.supervisor.plan.policies import check_no_new_eviction, ports_needing_noeviction
-from pycluster.supervisor.plan.side_effects import preserve_noeviction
+from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_wide
+from pycluster.supervisor.provisioning.eviction_policies import (
+    check_no_new_eviction,
+    ports_needing_noeviction,
+)
+from pycluster.supervisor.provisioning.noeviction_overrides import preserve_noeviction
+from pycluster.supervisor.provisioning.settings_validation import check_nodes
 from pycluster.supervisor.settings.user_rules import apply_user_rules
-from pycluster.transfer.backup.kept_settings import Settings
+from pycluster.supervisor.startup.checks import check_maxclients, check_memory_shares, validated_config
+from pycluster.supervisor.startup.claim import claim
+from pycluster.transfer.backup.saved_settings import Settings
 
 
 def check_settings_change(path: Path, settings: Settings) -> None:

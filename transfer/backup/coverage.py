@@ -12,7 +12,7 @@ import attrs
 
 from pycluster.client import Address
 from pycluster.transfer.backup.manifest import Part
-from pycluster.transfer.holding import Peer, SlotOwnership, slots_text
+from pycluster.transfer.slot_ownership import Peer, SlotOwnership, slots_text
 
 
 @attrs.frozen(kw_only=True)

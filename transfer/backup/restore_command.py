@@ -12,11 +12,11 @@ from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import make_progress
 from pycluster.supervisor.wording import pluralize
-from pycluster.transfer.ends import TLS_URL_EXAMPLE, endpoint_from_url, endpoint_name
+from pycluster.transfer.endpoints import TLS_URL_EXAMPLE, endpoint_from_url, endpoint_name
 from pycluster.transfer.options import SingleEndpointCommand, reject_url
 
 if TYPE_CHECKING:
-    from pycluster.transfer.backup.reading import Backup
+    from pycluster.transfer.backup.reader import Backup
     from pycluster.transfer.backup.restore_run import RestorePlan
 
 
@@ -83,7 +83,7 @@ def restore(
     from pycluster.client import ClusterError
     from pycluster.client.errors import UsageError
     from pycluster.transfer.backup.manifest import BackupError
-    from pycluster.transfer.backup.reading import open_backup
+    from pycluster.transfer.backup.reader import open_backup
     from pycluster.transfer.backup.restore_run import RestorePlan
     from pycluster.transfer.backup.targets import resolve_targets, select_data_sets, single_data_set
 

@@ -16,14 +16,6 @@ from pycluster.runtime.user_lines import user_name
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import join_truncated, join_with_and, pluralize
-from pycluster.transfer.backup.belongings import (
-    acl_rule_error,
-    functions_to_restore,
-    load_functions,
-    set_users,
-    users_to_restore,
-    without_unknown_rules,
-)
 from pycluster.transfer.backup.cluster_changes import (
     apply_settings,
     check_settings_change,
@@ -33,18 +25,26 @@ from pycluster.transfer.backup.cluster_changes import (
     stored_user,
 )
 from pycluster.transfer.backup.evictions import changes_eviction, eviction_exposure_error
-from pycluster.transfer.backup.kept_settings import Settings, describe_changes, differing_settings
+from pycluster.transfer.backup.functions_and_users import (
+    acl_rule_error,
+    functions_to_restore,
+    load_functions,
+    set_users,
+    users_to_restore,
+    without_unknown_rules,
+)
+from pycluster.transfer.backup.key_restorer import TIMEOUT_S, KeyRestorer, RestoreCounts, RestoreOptions
 from pycluster.transfer.backup.manifest import DataSet
-from pycluster.transfer.backup.origins import fetch_users
-from pycluster.transfer.backup.reading import Backup, unexpired_fraction
-from pycluster.transfer.backup.restoring import TIMEOUT_S, KeyRestorer, RestoreCounts, RestoreOptions
+from pycluster.transfer.backup.reader import Backup, unexpired_fraction
+from pycluster.transfer.backup.saved_settings import Settings, describe_changes, differing_settings
+from pycluster.transfer.backup.sources import fetch_users
 from pycluster.transfer.backup.target_state import (
     TargetState,
     check_capacity,
     check_databases,
     fetch_target_state,
 )
-from pycluster.transfer.ends import Endpoint, connected, endpoints_by_port
+from pycluster.transfer.endpoints import Endpoint, connected, endpoints_by_port
 from pycluster.transfer.errors import TargetError, TargetFullError, TransferError
 from pycluster.transfer.freshness import verify_primaries
 

@@ -8,7 +8,7 @@ import attrs
 from pycluster.client import Cluster
 from pycluster.runtime import clock
 from pycluster.transfer.backup.manifest import DataSet
-from pycluster.transfer.backup.origins import ALL_SLOTS, info, keys_by_database, slot_owners
+from pycluster.transfer.backup.sources import ALL_SLOTS, info, keys_by_database, slot_owners
 from pycluster.transfer.errors import TargetError, TargetFullError
 
 TABLE_BYTES_PER_KEY = 8

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import attrs
 
-from pycluster.supervisor.advice import format_command
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.wording import join_with_and
 from pycluster.transfer.backup.manifest import DataSet
-from pycluster.transfer.ends import Endpoint, endpoints_by_port
+from pycluster.transfer.endpoints import Endpoint, endpoints_by_port
 
 
 def select_data_sets(data: Iterable[DataSet], only: Sequence[str]) -> list[DataSet]:

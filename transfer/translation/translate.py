@@ -7,9 +7,9 @@ import attrs
 from pycluster.cluster.slots import key_slot
 from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.errors import SourceError
+from pycluster.transfer.translation.command_catalog import CommandLookup, unknown_keys_error
 from pycluster.transfer.translation.commands import CommandTable, split_by_key
 from pycluster.transfer.translation.stream import KeyRecord, StreamCommand
-from pycluster.transfer.translation.vocabulary import CommandLookup, unknown_keys_error
 
 TRANSACTION_COMMANDS_MAX = 1_000
 """Longer transactions are applied one command at a time."""

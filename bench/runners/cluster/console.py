@@ -3,8 +3,8 @@
 import statistics
 
 from pycluster.bench.browser import find_chromium, launch_browser
-from pycluster.bench.rows.kinds import ConsolePage
-from pycluster.bench.runners.cluster.watched import get, http_connection, monitored_cluster
+from pycluster.bench.definitions.kinds import ConsolePage
+from pycluster.bench.runners.cluster.monitoring import get, http_connection, monitored_cluster
 
 
 def console_page(benchmark: ConsolePage, *, quick: bool) -> dict[str, float]:

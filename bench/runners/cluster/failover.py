@@ -8,7 +8,7 @@ import statistics
 import time
 from collections.abc import Iterator
 
-from pycluster.bench.rows.kinds import Failover
+from pycluster.bench.definitions.kinds import Failover
 from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import BenchError, ServerKind, free_ports, info, running_server, send_inline
 from pycluster.bench.wire import Connection, encode

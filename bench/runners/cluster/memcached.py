@@ -8,7 +8,7 @@ from functools import partial
 
 import attrs
 
-from pycluster.bench.rows.kinds import MemcachedFailover
+from pycluster.bench.definitions.kinds import MemcachedFailover
 from pycluster.bench.runners.cluster.plain_port import CLIENTS, MIN_UPTIME_S, WATCH_S
 from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import BenchError, ServerKind, info

@@ -5,9 +5,14 @@ import signal
 import time
 
 from pycluster.bench import processes, redis_benchmark
+from pycluster.bench.definitions.kinds import KEY_RANGE, MetricsCost
 from pycluster.bench.fill import fill
-from pycluster.bench.rows.kinds import KEY_RANGE, MetricsCost
-from pycluster.bench.runners.cluster.watched import MonitoredCluster, get, http_connection, monitored_cluster
+from pycluster.bench.runners.cluster.monitoring import (
+    MonitoredCluster,
+    get,
+    http_connection,
+    monitored_cluster,
+)
 from pycluster.bench.servers import info
 
 CONSOLE_POLL_INTERVAL_S = 2

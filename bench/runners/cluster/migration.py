@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 from pycluster.bench import _loadgen
+from pycluster.bench.definitions.kinds import SlotMigration
 from pycluster.bench.fill import fill
-from pycluster.bench.rows.kinds import SlotMigration
 from pycluster.bench.runners.cluster.failover import connect_cluster, running_cluster
 from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import BenchError, ServerKind

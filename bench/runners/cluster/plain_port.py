@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 import attrs
 
 from pycluster.bench import processes, redis_benchmark
-from pycluster.bench.rows.kinds import PlainFailover, PlainPort
+from pycluster.bench.definitions.kinds import PlainFailover, PlainPort
 from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import BenchError, ServerKind, info, running_server
 from pycluster.supervisor.directory.layout import ClusterDirectory

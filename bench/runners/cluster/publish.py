@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 
 from pycluster.bench import processes
-from pycluster.bench.rows.kinds import CrossNodePublish
+from pycluster.bench.definitions.kinds import CrossNodePublish
 from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import ServerKind, free_ports, pinned, running_server, send_inline
 from pycluster.bench.wire import Connection, encode

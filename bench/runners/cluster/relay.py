@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 
 from pycluster.bench import processes, redis_benchmark
-from pycluster.bench.rows.kinds import PlainRelay
+from pycluster.bench.definitions.kinds import PlainRelay
 from pycluster.bench.runners.cluster.plain_port import plain_port_cluster
 from pycluster.bench.servers import BenchError, ServerKind, info
 from pycluster.bus.plain.relay import relay_token

@@ -6,8 +6,8 @@ import subprocess
 import sys
 import time
 
+from pycluster.bench.definitions.kinds import LargeValue, RollingRestart
 from pycluster.bench.fill import fill
-from pycluster.bench.rows.kinds import LargeValue, RollingRestart
 from pycluster.bench.runners.cluster.failover import (
     PRIMARIES,
     connect_cluster,

@@ -9,7 +9,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, 
 import anyio
 
 from pycluster.client.async_cluster import AsyncCluster
-from pycluster.client.patterns.cache.arguments import check_id_placeholder
+from pycluster.client.patterns.cache.batch_load import BatchLoad
 from pycluster.client.patterns.cache.cached_function import (
     CachedFunction,
     Decorated,
@@ -17,7 +17,7 @@ from pycluster.client.patterns.cache.cached_function import (
     mark_as_async,
     wrap,
 )
-from pycluster.client.patterns.cache.loading_many import BatchLoad
+from pycluster.client.patterns.cache.call_keys import check_id_placeholder
 from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
@@ -26,7 +26,7 @@ from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.near.async_near_cache import AsyncNearCache
 from pycluster.client.patterns.near.store import MISSING
-from pycluster.client.patterns.steps.async_shell import AsyncDriver
+from pycluster.client.patterns.steps.async_driver import AsyncDriver
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.steps import Steps

@@ -9,14 +9,14 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
 
 from pycluster.client.cluster import Cluster
-from pycluster.client.patterns.cache.arguments import check_id_placeholder
+from pycluster.client.patterns.cache.batch_load import BatchLoad
 from pycluster.client.patterns.cache.cached_function import (
     CachedFunction,
     Decorated,
     check_blocking,
     wrap,
 )
-from pycluster.client.patterns.cache.loading_many import BatchLoad
+from pycluster.client.patterns.cache.call_keys import check_id_placeholder
 from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
@@ -25,7 +25,7 @@ from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.near.near_cache import NearCache
 from pycluster.client.patterns.near.store import MISSING
-from pycluster.client.patterns.steps.blocking_shell import BlockingDriver
+from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.steps import Steps

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache.arguments import CallKeys
+from pycluster.client.patterns.cache.call_keys import CallKeys
 from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy

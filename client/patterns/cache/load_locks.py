@@ -18,7 +18,7 @@ import attrs
 
 from pycluster.client.patterns.cache.failures import NO_RESULT, decode_failure
 from pycluster.client.patterns.errors import UnreadableValueError
-from pycluster.client.patterns.steps.compare import CompareAndSet, Swap
+from pycluster.client.patterns.steps.compare_and_set import CompareAndSet, Swap
 from pycluster.client.patterns.steps.keys import same_slot_key
 from pycluster.client.patterns.steps.steps import Renewal, Send, SendAll, Sleep, Steps, block, read, write
 from pycluster.client.patterns.values.envelope import (

@@ -14,8 +14,8 @@ import attrs
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
-from pycluster.client.patterns.steps.async_shell import AsyncDriver
-from pycluster.client.patterns.steps.blocking_shell import BlockingDriver
+from pycluster.client.patterns.steps.async_driver import AsyncDriver
+from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 
 
 @attrs.frozen(eq=False, repr=False)  # the settings may contain a password

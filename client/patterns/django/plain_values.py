@@ -10,7 +10,7 @@ import attrs
 
 from pycluster.client.errors import WrongTypeError
 from pycluster.client.patterns.errors import UnreadableValueError
-from pycluster.client.patterns.steps.compare import CompareAndSet
+from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_plain_lock
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read, write

@@ -6,8 +6,8 @@ from __future__ import annotations
 from typing import Any
 
 from pycluster.client.cluster import Cluster
-from pycluster.client.patterns.limits.limiting import Limiter, Permit, sliding_window, token_bucket
-from pycluster.client.patterns.steps.blocking_shell import BlockingDriver
+from pycluster.client.patterns.limits.algorithms import Limiter, Permit, sliding_window, token_bucket
+from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import InOutage
 

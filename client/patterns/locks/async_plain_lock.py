@@ -10,7 +10,7 @@ from typing import Any, Literal, Self
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.patterns.errors import LockError
 from pycluster.client.patterns.locks.plain_locking import PlainLocking
-from pycluster.client.patterns.steps.async_shell import AsyncDriver
+from pycluster.client.patterns.steps.async_driver import AsyncDriver
 from pycluster.client.protocol.resp import Argument
 
 

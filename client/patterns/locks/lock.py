@@ -20,8 +20,8 @@ from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError
 from pycluster.client.patterns.errors import LockLostError
 from pycluster.client.patterns.locks.locking import Held, LockSteps
-from pycluster.client.patterns.steps.async_shell import AsyncDriver
-from pycluster.client.patterns.steps.blocking_shell import BlockingDriver
+from pycluster.client.patterns.steps.async_driver import AsyncDriver
+from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import InOutage, OutagePolicy
 from pycluster.runtime import clock

@@ -11,7 +11,7 @@ from typing import Any, Literal, Self
 from pycluster.client.cluster import Cluster
 from pycluster.client.patterns.errors import LockError
 from pycluster.client.patterns.locks.plain_locking import PlainLocking
-from pycluster.client.patterns.steps.blocking_shell import BlockingDriver
+from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.protocol.resp import Argument
 
 

@@ -10,7 +10,7 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.errors import ResponseError, UsageError
 from pycluster.client.patterns.near.hot_keys import HOT_KEYS_COMMAND, HotKeys
 from pycluster.client.patterns.spreading.counts import SpreadCounts
-from pycluster.client.patterns.steps.async_shell import AsyncDriver
+from pycluster.client.patterns.steps.async_driver import AsyncDriver
 from pycluster.client.patterns.steps.durations import Duration, milliseconds
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read, write
 from pycluster.client.protocol.command_table import Access

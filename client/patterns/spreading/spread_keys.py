@@ -11,7 +11,7 @@ from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ResponseError, UsageError
 from pycluster.client.patterns.near.hot_keys import HOT_KEYS_COMMAND, HotKeys
 from pycluster.client.patterns.spreading.counts import SpreadCounts
-from pycluster.client.patterns.steps.blocking_shell import BlockingDriver
+from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration, milliseconds
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read, write
 from pycluster.client.protocol.command_table import Access

@@ -12,7 +12,7 @@ from anyio.abc import TaskGroup
 from pycluster.client.patterns.cache.async_cache import AsyncCache
 from pycluster.client.patterns.cache.cache import Cache
 from pycluster.client.patterns.steps.durations import Duration, milliseconds
-from pycluster.client.patterns.writing.accepting import ChangeIntake
+from pycluster.client.patterns.writing.intake import ChangeIntake
 from pycluster.client.patterns.writing.journal import Change, Journal
 
 BATCH_DEFAULT: Final = 100

@@ -20,7 +20,7 @@ from support.waiting import wait_until
 
 from pycluster import client as client_package
 from pycluster.client import AsyncCluster, Cluster
-from pycluster.client.connections.asyncio_line import AsyncioMultiplexer
+from pycluster.client.connections.asyncio_multiplexer import AsyncioMultiplexer
 
 CLIENT_DIRECTORY = client_package.__path__[0]
 

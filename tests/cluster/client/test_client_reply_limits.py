@@ -11,7 +11,7 @@ import pytest
 from client_servers import shells
 from client_servers.scripted import ScriptedServer
 
-from pycluster.client.connections import line
+from pycluster.client.connections import multiplexer
 from pycluster.client.errors import ConnectionLostError, DeadlineExceededError, PipelineError, ProtocolError
 
 SHORT_S, LONG_S = 0.1, 10
@@ -96,7 +96,7 @@ def test_timeout_applies_while_data_keeps_arriving(shell: str, reply: str) -> No
 def test_shared_connection_is_replaced_if_a_timed_out_reply_does_not_end(
     shell: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(line, "ABANDONED_RECEIVES_MAX", 4)
+    monkeypatch.setattr(multiplexer, "ABANDONED_RECEIVES_MAX", 4)
 
     async def scenario(client: Any) -> None:
         await client.execute("PING")

@@ -33,7 +33,7 @@ from pycluster.client.patterns import (
     WriteThrough,
 )
 from pycluster.client.patterns.steps.steps import Steps
-from pycluster.client.patterns.writing.accepting import ChangeIntake
+from pycluster.client.patterns.writing.intake import ChangeIntake
 from pycluster.client.patterns.writing.journal import Journal
 
 

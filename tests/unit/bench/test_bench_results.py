@@ -5,8 +5,8 @@ import attrs
 import pytest
 
 from pycluster.bench import results
+from pycluster.bench.definitions.kinds import IdleNode, Metric
 from pycluster.bench.results import Comparison, MetricResult, row_result
-from pycluster.bench.rows.kinds import IdleNode, Metric
 
 
 def figure_result(subject: tuple[float, ...], peer: tuple[float, ...], **figure: Any) -> MetricResult:

@@ -1,7 +1,7 @@
 import pytest
 
-from pycluster.bench.rows.kinds import ClosedLoop
-from pycluster.bench.rows.table import BENCHMARKS, select_benchmarks
+from pycluster.bench.definitions.kinds import ClosedLoop
+from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
 
 
 def test_row_names_are_unique() -> None:

@@ -1,4 +1,4 @@
-from pycluster.bench.clients.bare import BARE_LOADS
+from pycluster.bench.clients.baselines import BARE_LOADS
 from pycluster.bench.clients.command import BENCHMARKS
 from pycluster.bench.clients.loads import LOADS
 from pycluster.bench.clients.patterns import PATTERN_LOADS

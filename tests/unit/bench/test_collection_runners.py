@@ -2,7 +2,7 @@ from typing import get_args
 
 import pytest
 
-from pycluster.bench.rows.kinds import Structure
+from pycluster.bench.definitions.kinds import Structure
 from pycluster.bench.runners.structures import _batches, _member_bytes, _removals, _writes
 from pycluster.bench.wire import encode
 

@@ -1,7 +1,7 @@
 import redis
 
+from pycluster.bench.definitions.kinds import Dataset
 from pycluster.bench.fill import fill_dataset
-from pycluster.bench.rows.kinds import Dataset
 from pycluster.bench.servers import running_server, server_kind
 
 

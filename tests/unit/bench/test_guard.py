@@ -2,8 +2,8 @@ import random
 
 import pytest
 
+from pycluster.bench.definitions.table import BENCHMARKS
 from pycluster.bench.guard import COST, LAPS_MIN, LIMITS_PERCENT, THROUGHPUT, describe, median_change
-from pycluster.bench.rows.table import BENCHMARKS
 
 
 def test_all_rows_of_the_guard_exist() -> None:

@@ -1,6 +1,6 @@
 """The picture of a run."""
 
-from pycluster.chaos.picture import to_html
+from pycluster.chaos.html_report import to_html
 from pycluster.chaos.run import Outcome
 from pycluster.chaos.timeline import Event
 from pycluster.chaos.verdict import check_run

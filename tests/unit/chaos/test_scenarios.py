@@ -13,7 +13,7 @@ from pycluster.chaos.scenarios import ScenarioContext, SkippedError, UnexpectedE
 from pycluster.client import ClusterError
 from pycluster.cluster.slots import key_slot
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
 class FakeClient:

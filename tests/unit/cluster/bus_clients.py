@@ -14,7 +14,7 @@ from unit.cluster.plans import hello
 
 from pycluster.bus.process import serve
 from pycluster.bus.spec import BusSpec
-from pycluster.cluster.messages.known_view import CachedView
+from pycluster.cluster.messages.cached_view import CachedView
 from pycluster.cluster.messages.local import (
     BusStatus,
     BusStatusRequest,

@@ -11,13 +11,13 @@ from hypothesis import strategies as st
 from unit.cluster.plans import planned_cluster_map
 
 from pycluster.bus.peers import handshake as peer_handshake
-from pycluster.cluster.charter.amendment import MapDelta, compute_delta
-from pycluster.cluster.charter.charter import ClusterMap
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.delta import MapDelta, compute_delta
+from pycluster.cluster.messages import incarnations as run_messages
 from pycluster.cluster.messages import local as messages
-from pycluster.cluster.messages import members as member_requests
+from pycluster.cluster.messages import membership as member_requests
 from pycluster.cluster.messages import peers as peer_messages
 from pycluster.cluster.messages import requests
-from pycluster.cluster.messages import runs as run_messages
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress
 from pycluster.cluster.view import COUNTER_MAX, ClusterView, NodeRecord, Role, SlotImport
 

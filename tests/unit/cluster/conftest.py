@@ -9,7 +9,7 @@ from unit.cluster.bus_clients import PROCESS
 from unit.cluster.plans import CLUSTER_ID, plan
 
 from pycluster.bus.spec import BusSpec
-from pycluster.files.first_state import create_state
+from pycluster.files.initial_state import create_state
 
 
 @pytest.fixture

@@ -4,11 +4,16 @@ import random
 
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_id, run_of
 
-from pycluster.cluster.charter.charter import ClusterMap, Incarnation, ShardRecord
+from pycluster.cluster.consensus.persistent_state import PersistentState, initial_state
 from pycluster.cluster.host import Host
-from pycluster.cluster.messages.runs import ExportDirective, FinalPosition, NodeDirective, ReplicationState
+from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation, ShardRecord
+from pycluster.cluster.messages.incarnations import (
+    ExportDirective,
+    FinalPosition,
+    NodeDirective,
+    ReplicationState,
+)
 from pycluster.cluster.rules import FailoverRules
-from pycluster.cluster.votes.memory import PersistentState, initial_state
 
 TIMEOUT_MS = 2_000
 

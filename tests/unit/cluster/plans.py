@@ -3,12 +3,12 @@
 import itertools
 from collections.abc import Callable
 
-from pycluster.cluster.care.charter_view import build_view
-from pycluster.cluster.charter.charter import ClusterMap, Incarnation
+from pycluster.cluster.consensus.persistent_state import initial_cluster_map
+from pycluster.cluster.controller.view_builder import build_view
+from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation
 from pycluster.cluster.messages.local import NodeHello
 from pycluster.cluster.plan import PlannedNode, assign_roles
 from pycluster.cluster.view import ClusterView
-from pycluster.cluster.votes.memory import initial_cluster_map
 
 CLUSTER_ID = "c" * 40
 HOST_ID = "a" * 40

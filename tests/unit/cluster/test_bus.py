@@ -25,11 +25,10 @@ from unit.cluster.plans import CLUSTER_ID, hello, node_id, plan, run_id, run_of
 
 from pycluster.bus.runner import runner as host_runner
 from pycluster.bus.spec import BusSpec
-from pycluster.cluster.charter.charter import HostRecord
-from pycluster.cluster.charter.rebalancing import Transfer
-from pycluster.cluster.messages.local import NodeExited, encode
-from pycluster.cluster.messages.requests import RequestDone, TransferSlots
-from pycluster.cluster.messages.runs import (
+from pycluster.cluster.consensus.persistent_state import PersistentState
+from pycluster.cluster.map.cluster_map import HostRecord
+from pycluster.cluster.map.rebalancing import Transfer
+from pycluster.cluster.messages.incarnations import (
     ExportDirective,
     ExportReport,
     NodeDirective,
@@ -38,10 +37,11 @@ from pycluster.cluster.messages.runs import (
     SwitchoverReply,
     SwitchoverRequest,
 )
+from pycluster.cluster.messages.local import NodeExited, encode
+from pycluster.cluster.messages.requests import RequestDone, TransferSlots
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, Health, LinkState, Role
-from pycluster.cluster.votes.memory import PersistentState
-from pycluster.files.first_state import STATE_NAME, create_state
+from pycluster.files.initial_state import STATE_NAME, create_state
 from pycluster.files.lease_page import PAGE_NAME, read_page
 from pycluster.files.state_file import load
 from pycluster.runtime.frames import FrameStream

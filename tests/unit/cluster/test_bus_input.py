@@ -9,7 +9,7 @@ import trio.testing
 from unit.cluster.bus_clients import FIGURES, connect, join, next_of, receive, running
 from unit.cluster.plans import hello, run_id
 
-from pycluster.bus.requests.conversations import UNSUPPORTED_REQUEST
+from pycluster.bus.requests.sessions import UNSUPPORTED_REQUEST
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.messages.local import BusStatusRequest, HelloRefused, NodeExited, encode
 from pycluster.cluster.messages.requests import RequestDone

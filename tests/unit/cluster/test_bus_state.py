@@ -17,8 +17,8 @@ from pycluster.bus import process as bus
 from pycluster.bus.process import BusError, serve
 from pycluster.bus.runner import runner as host_runner
 from pycluster.bus.spec import BusSpec
-from pycluster.cluster.votes.memory import PersistentState
-from pycluster.files.first_state import STATE_NAME
+from pycluster.cluster.consensus.persistent_state import PersistentState
+from pycluster.files.initial_state import STATE_NAME
 from pycluster.files.state_file import StateFile, load
 from pycluster.runtime.private_socket import listen_privately
 

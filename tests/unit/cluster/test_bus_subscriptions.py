@@ -19,7 +19,7 @@ from pycluster.cluster.messages.pubsub import (
     SubscriptionsBegin,
     SubscriptionsComplete,
 )
-from pycluster.cluster.pubsub import interest
+from pycluster.cluster.pubsub import subscription_table
 from pycluster.cluster.view import LinkState
 
 pytestmark = pytest.mark.usefixtures("some_process")
@@ -53,7 +53,7 @@ async def test_nodes_hear_what_the_others_have_subscribers_for(
 async def test_a_node_that_leaves_too_much_unread_has_to_begin_anew(
     spec: BusSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(interest, "PENDING_BYTES_MAX", 100_000)
+    monkeypatch.setattr(subscription_table, "PENDING_BYTES_MAX", 100_000)
     async with running(spec):
         deaf, _ = await join(spec, 0)
         subscriber, _ = await join(spec, 1)

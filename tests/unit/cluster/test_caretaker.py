@@ -4,10 +4,10 @@ import attrs
 import pytest
 from unit.cluster.plans import HOST_ID, planned_cluster_map, run_of
 
-from pycluster.cluster.care.caretaker import Controller
-from pycluster.cluster.charter.changes import PromotePrimary
+from pycluster.cluster.controller.controller import Controller
+from pycluster.cluster.map.changes import PromotePrimary
+from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
 from pycluster.cluster.messages.peers import HostReport
-from pycluster.cluster.messages.runs import IncarnationReport, ReplicationState
 from pycluster.cluster.rules import FailoverRules
 
 EVENTUAL = FailoverRules(ack_replicas=0, node_timeout_ms=2_000)

@@ -4,7 +4,8 @@ import attrs
 import pytest
 from unit.cluster.plans import CLUSTER_ID, HOST_ID, node_id, plan, planned_cluster_map, run_of, shard_ids
 
-from pycluster.cluster.charter.changes import (
+from pycluster.cluster.consensus.persistent_state import initial_cluster_map
+from pycluster.cluster.map.changes import (
     AddHost,
     ChangeInSyncSet,
     ChangeMemberAddress,
@@ -13,9 +14,8 @@ from pycluster.cluster.charter.changes import (
     SetHostFenced,
     apply_changes,
 )
-from pycluster.cluster.charter.charter import ClusterMap, HostRecord
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.plan import PlanError
-from pycluster.cluster.votes.memory import initial_cluster_map
 
 CLUSTER_MAP = planned_cluster_map()
 FIRST = CLUSTER_MAP.shards[0]

@@ -7,11 +7,13 @@ from unit.cluster.bus_clients import connect, next_of, running
 from unit.cluster.plans import planned_cluster_map
 
 from pycluster.bus.spec import BusSpec
-from pycluster.cluster.charter.amendment import apply_delta, compute_delta
-from pycluster.cluster.charter.changes import AddHost, apply_changes
-from pycluster.cluster.charter.charter import ClusterMap, HostRecord
-from pycluster.cluster.charter.common_settings import CHARS_MAX
-from pycluster.cluster.charter.setting_changes import ChangeSettings
+from pycluster.cluster.consensus.persistent_state import initial_state
+from pycluster.cluster.consensus.recovery import without_hosts
+from pycluster.cluster.map.changes import AddHost, apply_changes
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
+from pycluster.cluster.map.cluster_settings import CHARS_MAX
+from pycluster.cluster.map.delta import apply_delta, compute_delta
+from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.cluster.messages.local import (
     VERSION_WITH_SETTINGS,
     BusStatusRequest,
@@ -21,8 +23,6 @@ from pycluster.cluster.messages.local import (
 from pycluster.cluster.messages.peers import Accept, Ballot, CommittedMap, Promise
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.settings import ChangeSettingsRequest, SettingsUpdate, WatchSettings
-from pycluster.cluster.votes.memory import initial_state
-from pycluster.cluster.votes.recovery import without_hosts
 
 CLUSTER_MAP = planned_cluster_map()
 BALLOT = Ballot(number=1, host_id="a" * 40)

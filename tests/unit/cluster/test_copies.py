@@ -4,8 +4,8 @@ import attrs
 import pytest
 from unit.cluster.plans import run_id, run_of
 
-from pycluster.cluster.copies import ReplicationPosition, is_up_to_date
-from pycluster.cluster.messages.runs import IncarnationReport, ReplicationState
+from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
+from pycluster.cluster.replication_position import ReplicationPosition, is_up_to_date
 
 
 def place(version: int, history: str, offset: int) -> ReplicationPosition:

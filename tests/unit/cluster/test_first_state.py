@@ -4,11 +4,11 @@ import attrs
 import pytest
 from unit.cluster.plans import CLUSTER_ID, HOST_ID, node_id, plan, planned_view, run_id, shard_ids
 
-from pycluster.cluster.care.charter_view import build_view
+from pycluster.cluster.consensus.persistent_state import PersistentState, initial_cluster_map
+from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.plan import PlanError, PlannedNode
 from pycluster.cluster.view import Role
-from pycluster.cluster.votes.memory import PersistentState, initial_cluster_map
-from pycluster.files.first_state import (
+from pycluster.files.initial_state import (
     STATE_NAME,
     NoSavedViewError,
     OtherHostsError,

@@ -2,12 +2,12 @@ import random
 
 import pytest
 
-from pycluster.cluster.care.gossip import ANTI_ENTROPY_INTERVAL_MS, Gossip
-from pycluster.cluster.care.health import NodeHealth
-from pycluster.cluster.charter.charter import Incarnation
+from pycluster.cluster.consensus.outbox import Outbox
+from pycluster.cluster.controller.gossip import ANTI_ENTROPY_INTERVAL_MS, Gossip
+from pycluster.cluster.controller.node_health import NodeHealth
+from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.messages.peers import GossipDigest, GossipUpdate, GossipVersionVector
 from pycluster.cluster.view import Health
-from pycluster.cluster.votes.outbox import Outbox
 
 HOSTS = [f"{number:040x}" for number in range(1, 4)]
 

@@ -3,8 +3,8 @@
 import pytest
 from unit.cluster.plans import node_id, run_of
 
-from pycluster.cluster.care.health import EXITED_INCARNATIONS_MAX, HelloRefusedError, NodeHealth
-from pycluster.cluster.messages.runs import ReplicationState
+from pycluster.cluster.controller.node_health import EXITED_INCARNATIONS_MAX, HelloRefusedError, NodeHealth
+from pycluster.cluster.messages.incarnations import ReplicationState
 from pycluster.cluster.view import Health, LinkState
 
 TIMEOUT_MS = 2_000

@@ -8,7 +8,7 @@ from unit.cluster.one_host import OneHost
 from unit.cluster.plans import run_id
 
 from pycluster.bus.runner.runner import primary_change_reason
-from pycluster.cluster.charter.charter import HostRecord
+from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.files.history import (
     HISTORY_NAME,
     LEGACY_HISTORY_NAME,

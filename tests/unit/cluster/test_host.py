@@ -5,15 +5,15 @@ import pytest
 from unit.cluster.one_host import TIMEOUT_MS, OneHost
 from unit.cluster.plans import node_id, planned_cluster_map, run_id, run_of
 
-from pycluster.cluster.care.caretaker import Controller
-from pycluster.cluster.care.handover import SWITCHOVER_TIMEOUT_MS, SwitchoverOutcome
-from pycluster.cluster.care.health import HelloRefusedError
-from pycluster.cluster.care.replica_move import MOVE_TIMEOUT_MS, NO_OTHER_REPLICA, STILL_NEEDED
-from pycluster.cluster.care.spare_replicas import ORPHAN_TIMEOUT_MS
-from pycluster.cluster.charter.charter import HostRecord
-from pycluster.cluster.charter.member_changes import AddMember, RemoveShard
+from pycluster.cluster.controller.controller import Controller
+from pycluster.cluster.controller.node_health import HelloRefusedError
+from pycluster.cluster.controller.replica_balancer import ORPHAN_TIMEOUT_MS
+from pycluster.cluster.controller.replica_move import MOVE_TIMEOUT_MS, NO_OTHER_REPLICA, STILL_NEEDED
+from pycluster.cluster.controller.switchover import SWITCHOVER_TIMEOUT_MS, SwitchoverOutcome
+from pycluster.cluster.map.cluster_map import HostRecord
+from pycluster.cluster.map.member_changes import AddMember, RemoveShard
+from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.messages.peers import LeaseRequest
-from pycluster.cluster.messages.runs import NodeDirective
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.slots import SlotRange
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from support.waiting import wait_until
 
 from pycluster.bus.requests.host_restart import HostRestarter, RestartRecord, read_restart_progress
-from pycluster.cluster.messages.questions import RestartStatus
+from pycluster.cluster.messages.host_requests import RestartStatus
 from pycluster.runtime.processes import ProcessIdentity
 
 

@@ -12,8 +12,8 @@ from pycluster.cluster.messages.pubsub import (
     SubscriptionKind,
     SubscriptionsBegin,
 )
-from pycluster.cluster.pubsub import interest
-from pycluster.cluster.pubsub.interest import (
+from pycluster.cluster.pubsub import subscription_table
+from pycluster.cluster.pubsub.subscription_table import (
     CHUNK_BYTES_MAX,
     CHUNK_NAMES_MAX,
     PeerKind,
@@ -159,7 +159,7 @@ def test_a_node_that_begins_anew_is_complete_when_it_says_so(state: Subscription
 def test_names_beyond_the_limit_are_left_out(
     state: SubscriptionTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(interest, "NAMES_PER_NODE_MAX", 1)
+    monkeypatch.setattr(subscription_table, "NAMES_PER_NODE_MAX", 1)
     with pytest.raises(TooManyNamesError, match="1 names"):
         subscribe(state, A, b"x", b"y")
     assert names_known(told(state, B), A) == {b"x"}
@@ -168,7 +168,7 @@ def test_names_beyond_the_limit_are_left_out(
 def test_a_node_that_does_not_read_is_behind_at_a_bound(
     state: SubscriptionTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(interest, "PENDING_BYTES_MAX", 1_000)
+    monkeypatch.setattr(subscription_table, "PENDING_BYTES_MAX", 1_000)
     subscribe(state, A, b"x" * 500)
     assert not state.is_backlogged(B)
     subscribe(state, A, b"y" * 500)

@@ -4,7 +4,7 @@ import pytest
 from unit.cluster.one_host import TIMEOUT_MS, OneHost
 from unit.cluster.plans import node_id, run_of
 
-from pycluster.cluster.care.last_copies import PRIMARY_SPARE_TIMEOUTS, REPLICA_SPARE_TIMEOUTS
+from pycluster.cluster.controller.hung_nodes import PRIMARY_SPARE_TIMEOUTS, REPLICA_SPARE_TIMEOUTS
 
 LOOK_MS = 200
 OWNER, COPY = 0, 3

@@ -3,12 +3,12 @@
 import attrs
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
-from pycluster.cluster.care.host_health import HostHealth
-from pycluster.cluster.charter.changes import AddHost, SetHostFenced, apply_changes
-from pycluster.cluster.charter.charter import HostRecord
+from pycluster.cluster.consensus.leases import GRANT_MS, LEASE_MS, LeaseGrantor, LeaseHolder
+from pycluster.cluster.consensus.outbox import Outbox
+from pycluster.cluster.controller.host_health import HostHealth
+from pycluster.cluster.map.changes import AddHost, SetHostFenced, apply_changes
+from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.peers import Ballot, LeaseReply, LeaseRequest
-from pycluster.cluster.votes.leases import GRANT_MS, LEASE_MS, LeaseGrantor, LeaseHolder
-from pycluster.cluster.votes.outbox import Outbox
 
 OTHER = "b" * 40
 BALLOT = Ballot(number=1, host_id=HOST_ID)

@@ -4,9 +4,9 @@ import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_cluster_map, run_of
 
-from pycluster.cluster.charter.changes import ChangeInSyncSet, apply_changes
-from pycluster.cluster.charter.charter import ClusterMap, MemberRecord
-from pycluster.cluster.charter.member_changes import AddMember, RemoveMember, RemoveShard
+from pycluster.cluster.map.changes import ChangeInSyncSet, apply_changes
+from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
+from pycluster.cluster.map.member_changes import AddMember, RemoveMember, RemoveShard
 
 CLUSTER_MAP = planned_cluster_map()
 FIRST = CLUSTER_MAP.shards[0]

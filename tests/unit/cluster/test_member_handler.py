@@ -10,10 +10,10 @@ from unit.cluster.plans import CLUSTER_ID, node_id, plan
 
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.messages.local import TopologyUpdate, encode
-from pycluster.cluster.messages.members import AddNodesRequest, MembershipReply, RemoveNodesRequest
+from pycluster.cluster.messages.membership import AddNodesRequest, MembershipReply, RemoveNodesRequest
 from pycluster.cluster.plan import PlannedNode
 from pycluster.cluster.view import Role
-from pycluster.files.first_state import create_state
+from pycluster.files.initial_state import create_state
 from pycluster.runtime.frames import FrameStream
 
 pytestmark = pytest.mark.usefixtures("some_process")

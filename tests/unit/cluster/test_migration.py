@@ -5,18 +5,18 @@ import pytest
 from unit.cluster.one_host import OneHost
 from unit.cluster.plans import node_id, planned_cluster_map, run_id
 
-from pycluster.cluster.care import migration
-from pycluster.cluster.care.migration import (
+from pycluster.cluster.controller import migration
+from pycluster.cluster.controller.migration import (
     CANCELLED,
     PAUSE_TIMEOUT_MS,
     STALL_TIMEOUT_MS,
     TOO_BUSY,
     Migration,
 )
-from pycluster.cluster.care.spare_replicas import ORPHAN_TIMEOUT_MS
-from pycluster.cluster.charter.member_changes import AddMember, RemoveShard
-from pycluster.cluster.charter.rebalancing import Transfer
-from pycluster.cluster.messages.runs import ExportDirective, ExportReport
+from pycluster.cluster.controller.replica_balancer import ORPHAN_TIMEOUT_MS
+from pycluster.cluster.map.member_changes import AddMember, RemoveShard
+from pycluster.cluster.map.rebalancing import Transfer
+from pycluster.cluster.messages.incarnations import ExportDirective, ExportReport
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import SlotImport
 

@@ -3,6 +3,7 @@
 from unit.cluster.plans import HOST_ID, run_of
 
 from pycluster.bus.peers.queue import MESSAGES_MAX, STALE_MS, PeerQueue
+from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.messages.peers import (
     Ballot,
     GossipUpdate,
@@ -10,7 +11,6 @@ from pycluster.cluster.messages.peers import (
     Heartbeat,
     HostReportAck,
 )
-from pycluster.cluster.messages.runs import NodeDirective
 
 
 def beat(version: int) -> Heartbeat:

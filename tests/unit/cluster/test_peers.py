@@ -16,16 +16,16 @@ from pycluster.bus.peers.stream import call
 from pycluster.bus.peers.tls import HostTls
 from pycluster.bus.process import serve
 from pycluster.bus.spec import BusSpec
-from pycluster.cluster.charter.charter import ClusterMap, HostRecord
-from pycluster.cluster.messages.members import MembershipReply, RemoveHostRequest
+from pycluster.cluster.consensus.persistent_state import initial_state
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
+from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
-from pycluster.cluster.votes.memory import initial_state
-from pycluster.files.first_state import STATE_NAME
+from pycluster.files.initial_state import STATE_NAME
 from pycluster.files.state_file import StateFile, load
 from pycluster.files.state_format import to_persistent_state
 from pycluster.runtime.release import VERSION
-from pycluster.supervisor.links.bus_watch import query_bus
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.connections.bus_watchdog import query_bus
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 SECRET = "of all hosts"
 NO_TLS = HostTls({})
@@ -161,7 +161,7 @@ async def test_who_is_no_host_of_the_cluster_hears_why(
 async def test_strangers_who_say_nothing_or_nonsense_hold_nobody_up(
     specs: tuple[BusSpec, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pycluster.bus.peers.reception.UNAUTHENTICATED_MAX", 4)
+    monkeypatch.setattr("pycluster.bus.peers.listener.UNAUTHENTICATED_MAX", 4)
     async with running(specs[0]), AsyncExitStack() as strangers:
         for number in range(20):
             stream = await trio.open_tcp_stream("127.0.0.1", specs[0].bus_port)

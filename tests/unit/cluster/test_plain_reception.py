@@ -8,8 +8,8 @@ import trio.lowlevel
 from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.plans import planned_view
 
-from pycluster.bus.plain import reception as plain_reception
-from pycluster.bus.plain.reception import LOADING_REPLY, MEMCACHED_LOADING_REPLY, LoadingResponder
+from pycluster.bus.plain import loading_responder as plain_reception
+from pycluster.bus.plain.loading_responder import LOADING_REPLY, MEMCACHED_LOADING_REPLY, LoadingResponder
 
 
 class Cluster:

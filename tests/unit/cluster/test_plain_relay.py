@@ -9,7 +9,7 @@ from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.plans import HOST_ID, planned_cluster_map, planned_view
 
 from pycluster.bus.plain.relay import CONTROL_NAME, RelayRouteSender, relay_token
-from pycluster.cluster.charter.charter import HostRecord
+from pycluster.cluster.map.cluster_map import HostRecord
 
 ELSEWHERE, RUN = "c" * 40, "f" * 40
 TOKEN = "db92b269731f6e3cba5b571194274fef9ba098b66809092b8ed1e7fe821eb746"

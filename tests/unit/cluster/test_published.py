@@ -4,7 +4,7 @@ import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_view, run_id
 
-from pycluster.cluster.messages.published import changed_nodes, switchover_participants
+from pycluster.cluster.messages.published_view import changed_nodes, switchover_participants
 from pycluster.cluster.view import Health, Role
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from pycluster.cluster.pubsub import checks as pubsub_checks
-from pycluster.cluster.pubsub.checks import SubscriptionBarriers
+from pycluster.cluster.pubsub import barriers as pubsub_checks
+from pycluster.cluster.pubsub.barriers import SubscriptionBarriers
 
 A, B, C = "a" * 40, "b" * 40, "c" * 40
 

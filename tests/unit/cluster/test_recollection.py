@@ -2,12 +2,12 @@
 
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
-from pycluster.cluster.charter.changes import AddHost, ChangeVoter, apply_changes
-from pycluster.cluster.charter.charter import HostRecord
+from pycluster.cluster.consensus.acceptor import AcceptorState
+from pycluster.cluster.consensus.outbox import Outbox
+from pycluster.cluster.consensus.stale_state import LEASE_HOLDOFF_MS, StaleStateCheck
+from pycluster.cluster.map.changes import AddHost, ChangeVoter, apply_changes
+from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.peers import Ballot, PromiseQueryReply
-from pycluster.cluster.votes.outbox import Outbox
-from pycluster.cluster.votes.recollection import LEASE_HOLDOFF_MS, StaleStateCheck
-from pycluster.cluster.votes.voter import AcceptorState
 
 OTHER = "b" * 40
 

@@ -7,13 +7,13 @@ from unit.cluster.one_host import OneHost
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
 
 from pycluster.bus.hosts import ACCEPTED_FROM_NON_MEMBERS
-from pycluster.cluster.charter.changes import Change, SetHostFenced, apply_changes
-from pycluster.cluster.charter.charter import ClusterMap, HostRecord
-from pycluster.cluster.charter.host_changes import RemoveHost
+from pycluster.cluster.consensus.persistent_state import initial_state
+from pycluster.cluster.consensus.recovery import lost_shards, without_hosts
 from pycluster.cluster.host import Host
+from pycluster.cluster.map.changes import Change, SetHostFenced, apply_changes
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
+from pycluster.cluster.map.host_changes import RemoveHost
 from pycluster.cluster.rules import FailoverRules
-from pycluster.cluster.votes.memory import initial_state
-from pycluster.cluster.votes.recovery import lost_shards, without_hosts
 
 LOST = "b" * 40
 

@@ -4,11 +4,11 @@ import attrs
 import pytest
 from unit.cluster.plans import HOST_ID, planned_cluster_map, run_of
 
-from pycluster.cluster.care.caretaker import Controller
-from pycluster.cluster.care.refused_writes import COOLDOWN_MS, SETTLE_MS
-from pycluster.cluster.charter.charter import ClusterMap
+from pycluster.cluster.controller.controller import Controller
+from pycluster.cluster.controller.write_errors import COOLDOWN_MS, SETTLE_MS
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.messages.incarnations import IncarnationReport, NodeDirective, ReplicationState
 from pycluster.cluster.messages.peers import HostReport
-from pycluster.cluster.messages.runs import IncarnationReport, NodeDirective, ReplicationState
 from pycluster.cluster.rules import FailoverRules
 
 FULL = "it cannot write its append-only file"

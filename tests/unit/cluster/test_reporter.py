@@ -2,11 +2,11 @@
 
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
-from pycluster.cluster.care.health import NodeHealth
-from pycluster.cluster.care.reporter import HostReporter
+from pycluster.cluster.consensus.outbox import Outbox
+from pycluster.cluster.controller.node_health import NodeHealth
+from pycluster.cluster.controller.reporter import HostReporter
 from pycluster.cluster.messages.peers import Ballot, HostReport
 from pycluster.cluster.rules import FailoverRules
-from pycluster.cluster.votes.outbox import Outbox
 
 
 class Reports:

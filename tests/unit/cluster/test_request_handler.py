@@ -13,8 +13,10 @@ from unit.cluster.plans import CLUSTER_ID, node_id, plan, shard_ids
 from pycluster.bus.requests import request_handler
 from pycluster.bus.requests.request_handler import Request
 from pycluster.bus.spec import BusSpec
-from pycluster.cluster.charter.rebalancing import Transfer
-from pycluster.cluster.charter.slot_changes import AssignSlots, UnassignSlots
+from pycluster.cluster.consensus.persistent_state import initial_cluster_map, initial_state
+from pycluster.cluster.map.rebalancing import Transfer
+from pycluster.cluster.map.slot_changes import AssignSlots, UnassignSlots
+from pycluster.cluster.messages.incarnations import ExportDirective, ReplicationState, ReplicationStateUpdate
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.requests import (
     CancelTransfer,
@@ -23,10 +25,8 @@ from pycluster.cluster.messages.requests import (
     TransferProgress,
     TransferSlots,
 )
-from pycluster.cluster.messages.runs import ExportDirective, ReplicationState, ReplicationStateUpdate
 from pycluster.cluster.slots import SlotRange
-from pycluster.cluster.votes.memory import initial_cluster_map, initial_state
-from pycluster.files.first_state import STATE_NAME
+from pycluster.files.initial_state import STATE_NAME
 from pycluster.files.state_file import StateFile
 from pycluster.runtime.frames import FrameStream
 

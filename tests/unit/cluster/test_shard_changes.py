@@ -3,9 +3,9 @@
 import attrs
 from unit.cluster.plans import node_id, planned_cluster_map
 
-from pycluster.cluster.charter.changes import Change, apply_changes
-from pycluster.cluster.charter.charter import ClusterMap
-from pycluster.cluster.charter.shard_changes import CreateShard, DissolveShard
+from pycluster.cluster.map.changes import Change, apply_changes
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.shard_changes import CreateShard, DissolveShard
 
 NEW = "e" * 40
 

@@ -11,14 +11,14 @@ from unit.cluster.one_host import TIMEOUT_MS
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
 
 from pycluster.bus.runner.shared_lease import SETTLE_MS, SharedLease, lease_expired_message
-from pycluster.cluster.care.health import NodeHealth
-from pycluster.cluster.charter.changes import PromotePrimary, apply_changes
-from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Incarnation
+from pycluster.cluster.consensus.leases import LEASE_MS
+from pycluster.cluster.consensus.persistent_state import initial_state
+from pycluster.cluster.controller.node_health import NodeHealth
 from pycluster.cluster.host import Host
-from pycluster.cluster.messages.runs import ReplicationState
+from pycluster.cluster.map.changes import PromotePrimary, apply_changes
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord, Incarnation
+from pycluster.cluster.messages.incarnations import ReplicationState
 from pycluster.cluster.rules import FailoverRules
-from pycluster.cluster.votes.leases import LEASE_MS
-from pycluster.cluster.votes.memory import initial_state
 from pycluster.files.lease_page import PAGE_NAME, LeasePage, read_page
 
 VOTER = "b" * 40

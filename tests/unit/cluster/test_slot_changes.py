@@ -4,10 +4,10 @@ import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_cluster_map, run_of
 
-from pycluster.cluster.care.charter_view import build_view, unavailable_shards
-from pycluster.cluster.charter.changes import Change, PromotePrimary, apply_changes
-from pycluster.cluster.charter.charter import ClusterMap, ShardRecord
-from pycluster.cluster.charter.slot_changes import (
+from pycluster.cluster.controller.view_builder import build_view, unavailable_shards
+from pycluster.cluster.map.changes import Change, PromotePrimary, apply_changes
+from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
+from pycluster.cluster.map.slot_changes import (
     AbortImport,
     AssignSlots,
     BeginImport,

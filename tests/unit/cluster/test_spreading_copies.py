@@ -3,8 +3,8 @@
 import attrs
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map
 
-from pycluster.cluster.care.spreading_copies import primaries_to_replicate, replicable_shard_count
-from pycluster.cluster.charter.charter import HostRecord
+from pycluster.cluster.controller.replica_placement import primaries_to_replicate, replicable_shard_count
+from pycluster.cluster.map.cluster_map import HostRecord
 
 NEW, OTHER = "b" * 40, "c" * 40
 

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from unit.cluster.plans import HOST_ID, planned_cluster_map, planned_view
 
-from pycluster.cluster.votes.memory import PersistentState, initial_state
+from pycluster.cluster.consensus.persistent_state import PersistentState, initial_state
 from pycluster.files import state_format
 from pycluster.files.state_file import StateFile, load
 from pycluster.files.state_format import HEADER_BYTES, LegacyState, StateFileError, parse

@@ -5,8 +5,8 @@ import pytest
 from unit.cluster.one_host import TIMEOUT_MS, OneHost
 from unit.cluster.plans import planned_cluster_map, run_id, run_of
 
-from pycluster.cluster.care.handover import SwitchoverOutcome
-from pycluster.cluster.messages.runs import CleanShutdown
+from pycluster.cluster.controller.switchover import SwitchoverOutcome
+from pycluster.cluster.messages.incarnations import CleanShutdown
 
 LONG_MS = 60_000
 

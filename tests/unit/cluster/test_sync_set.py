@@ -3,13 +3,13 @@
 import attrs
 from unit.cluster.plans import HOST_ID, planned_cluster_map, run_id, run_of
 
-from pycluster.cluster.care.run_table import IncarnationTable
-from pycluster.cluster.care.sync_set import InSyncSetTracker
-from pycluster.cluster.charter.changes import ChangeInSyncSet
-from pycluster.cluster.charter.charter import ClusterMap, HostRecord, Incarnation, ShardRecord
+from pycluster.cluster.controller.in_sync_set import InSyncSetTracker
+from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.map.changes import ChangeInSyncSet
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord, Incarnation, ShardRecord
+from pycluster.cluster.messages.incarnations import IncarnationReport, NodeDirective, ReplicationState
 from pycluster.cluster.messages.peers import HostReport
-from pycluster.cluster.messages.runs import IncarnationReport, NodeDirective, ReplicationState
-from pycluster.supervisor.look.host_notes import single_host_ack_warnings
+from pycluster.supervisor.diagnostics.hosts import single_host_ack_warnings
 
 FAR = "f" * 40
 

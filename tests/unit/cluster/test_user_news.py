@@ -2,9 +2,9 @@
 
 from unit.cluster.plans import node_id, planned_cluster_map
 
-from pycluster.bus.requests.user_news import COMMIT_WINDOW_MS, ValidatedChanges
-from pycluster.cluster.charter.changes import apply_changes
-from pycluster.cluster.charter.setting_changes import ChangeSettings
+from pycluster.bus.requests.user_updates import COMMIT_WINDOW_MS, ValidatedChanges
+from pycluster.cluster.map.changes import apply_changes
+from pycluster.cluster.map.setting_changes import ChangeSettings
 
 BEFORE = planned_cluster_map()
 CHANGE = ChangeSettings(since=0, given={"user ada": "off"})

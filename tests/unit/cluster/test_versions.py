@@ -4,8 +4,9 @@ import attrs
 import pytest
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
 
-from pycluster.cluster.charter.amendment import apply_delta, compute_delta
-from pycluster.cluster.charter.changes import (
+from pycluster.cluster.consensus.distribution import RETAINED_VERSIONS_MAX, MapDistributor
+from pycluster.cluster.consensus.outbox import Outbox
+from pycluster.cluster.map.changes import (
     AddHost,
     Change,
     ChangeInSyncSet,
@@ -15,12 +16,11 @@ from pycluster.cluster.charter.changes import (
     SetHostFenced,
     apply_changes,
 )
-from pycluster.cluster.charter.charter import ClusterMap, HostRecord
-from pycluster.cluster.charter.member_changes import AddMember, RemoveMember
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
+from pycluster.cluster.map.delta import apply_delta, compute_delta
+from pycluster.cluster.map.member_changes import AddMember, RemoveMember
 from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.peers import CommittedDelta, CommittedMap, MapRequest
-from pycluster.cluster.votes.outbox import Outbox
-from pycluster.cluster.votes.versions import RETAINED_VERSIONS_MAX, MapDistributor
 
 OTHER = "b" * 40
 CLUSTER_MAP = apply_changes(planned_cluster_map(), [AddHost(host=HostRecord(host_id=OTHER))])[0]

@@ -4,9 +4,9 @@ import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_view
 
-from pycluster.cluster.messages.known_view import CachedView
+from pycluster.cluster.messages.cached_view import CachedView
 from pycluster.cluster.messages.local import NodeWelcome, TopologyUpdate, ViewPart, decode
-from pycluster.cluster.messages.published import NODES_PER_FRAME, PublishedView
+from pycluster.cluster.messages.published_view import NODES_PER_FRAME, PublishedView
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, Health, Role, UnknownNodeError
 from pycluster.runtime.frames import FrameDecoder

@@ -4,9 +4,9 @@ import attrs
 import pytest
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
-from pycluster.cluster.charter.changes import Change, ChangeVoter
-from pycluster.cluster.charter.charter import ClusterMap, HostId, HostRecord
-from pycluster.cluster.charter.voters import (
+from pycluster.cluster.map.changes import Change, ChangeVoter
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
+from pycluster.cluster.map.voters import (
     CHECK_INTERVAL_MS,
     REPLACE_AFTER_MS,
     VoterSelector,

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from support.waiting import wait_until
 
-from pycluster.bus.runner.watched import WatchedProcess
-from pycluster.files.life_page import HeartbeatPage
+from pycluster.bus.runner.watched_process import WatchedProcess
+from pycluster.files.heartbeat_page import HeartbeatPage
 from pycluster.runtime.processes import ProcessIdentity
 
 NAMES = b"get\nset\ndebug\n"

@@ -12,9 +12,9 @@ import cbor2
 import pytest
 
 from pycluster.cluster import messages
+from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.messages import local
 from pycluster.cluster.view import ClusterView
-from pycluster.cluster.votes.memory import PersistentState
 from pycluster.cluster.wire import from_plain, to_plain
 
 SAMPLES = {

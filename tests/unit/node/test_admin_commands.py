@@ -6,10 +6,10 @@ from typing import cast
 import pytest
 import trio
 
-from pycluster.node.answers import NO_REPLY, OK, CommandError, CommandReply
 from pycluster.node.commands.admin import AdminCommands
 from pycluster.node.commands.handling import CommandCall, Handler
-from pycluster.node.process.ending import ShutdownRequest
+from pycluster.node.process.shutdown import ShutdownRequest
+from pycluster.node.replies import NO_REPLY, OK, CommandError, CommandReply
 
 
 class Stops:

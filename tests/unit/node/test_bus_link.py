@@ -12,8 +12,14 @@ import trio
 from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.plans import hello, planned_view, run_of
 
-from pycluster.cluster.charter.rebalancing import Transfer
-from pycluster.cluster.messages.known_view import CachedView
+from pycluster.cluster.map.rebalancing import Transfer
+from pycluster.cluster.messages.cached_view import CachedView
+from pycluster.cluster.messages.incarnations import (
+    ExportDirective,
+    NodeDirective,
+    ReplicationState,
+    ReplicationStateUpdate,
+)
 from pycluster.cluster.messages.local import (
     HelloRefused,
     NodeHello,
@@ -36,12 +42,6 @@ from pycluster.cluster.messages.requests import (
     TransferProgress,
     TransferSlots,
     TransferState,
-)
-from pycluster.cluster.messages.runs import (
-    ExportDirective,
-    NodeDirective,
-    ReplicationState,
-    ReplicationStateUpdate,
 )
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, Health

@@ -8,10 +8,10 @@ import pytest
 from unit.cluster.plans import node_id, planned_view
 
 from pycluster.cluster.view import Health
-from pycluster.node.answers import OK, CommandError, CommandReply, VerbatimString
 from pycluster.node.commands.cluster import ClusterCommands, ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.handling import CommandCall
+from pycluster.node.replies import OK, CommandError, CommandReply, VerbatimString
 
 SHOWN = ClusterReplies(planned_view(), node_id(0))
 STANDING = ClusterState(replies=SHOWN, has_view=True, serving=True, counters=LinkCounters(), offsets=dict)

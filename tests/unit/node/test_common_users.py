@@ -6,10 +6,10 @@ from contextlib import suppress
 
 import pytest
 
-from pycluster.cluster.charter.common_settings import ClusterSetting
+from pycluster.cluster.map.cluster_settings import ClusterSetting
 from pycluster.cluster.messages.settings import UsersUpdate
 from pycluster.node._engine import Engine
-from pycluster.node.member.common_users import ClusterUsers
+from pycluster.node.member.cluster_users import ClusterUsers
 
 
 @pytest.fixture

@@ -10,10 +10,10 @@ import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.node._engine import ControlRequest, EngineError
-from pycluster.node.answers import NO_REPLY, OK, CommandError, CommandReply, VerbatimString
 from pycluster.node.commands import control
 from pycluster.node.commands.control import CommandDispatcher
 from pycluster.node.commands.handling import CommandCall, HandlerTable
+from pycluster.node.replies import NO_REPLY, OK, CommandError, CommandReply, VerbatimString
 
 
 @attrs.frozen

@@ -8,7 +8,7 @@ import pytest
 from support.waiting import wait_until
 
 from pycluster.node._engine import Engine, EngineError
-from pycluster.node.process.early_turns import StartupLoop
+from pycluster.node.process.startup_loop import StartupLoop
 
 HOST = "127.0.0.1"
 

@@ -8,7 +8,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from pycluster.node.process.ending import Shutdown, ShutdownRequest
+from pycluster.node.process.shutdown import Shutdown, ShutdownRequest
 from pycluster.node.process.turns import TurnNotifier
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import trio.testing
 
-from pycluster.node.commands.meeting import request_from_supervisor
+from pycluster.node.commands.meet import request_from_supervisor
 from pycluster.runtime.supervisor_request import SUPERVISOR_SOCKET
 
 

@@ -12,13 +12,13 @@ from unit.node.fake_engine import FakeEngine
 from unit.node.specs import node_spec
 
 from pycluster.cluster.messages.local import MessageError, TopologyUpdate, decode
-from pycluster.cluster.messages.published import PublishedView
+from pycluster.cluster.messages.published_view import PublishedView
 from pycluster.cluster.topology import EMPTY_TOPOLOGY, NO_PRIMARY_YET, build_topology
 from pycluster.cluster.view import ClusterView, Health, LinkState, Role
 from pycluster.files.lease_page import PAGE_NAME, LeasePage
 from pycluster.node.commands.cluster_replies import LinkCounters
 from pycluster.node.member.member import FULL_COVERAGE_SETTING, Member
-from pycluster.node.replication.replication import PrimaryAddress
+from pycluster.node.replication.primary_link import PrimaryAddress
 from pycluster.runtime.frames import HEADER_BYTES, decode_body
 
 COUNTERS = LinkCounters()

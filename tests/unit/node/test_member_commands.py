@@ -8,11 +8,11 @@ import trio
 import trio.testing
 from unit.cluster.plans import node_id, planned_view
 
-from pycluster.node.answers import OK, CommandError, CommandReply, SimpleString
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.handling import CommandCall
 from pycluster.node.commands.members import MemberCommands
+from pycluster.node.replies import OK, CommandError, CommandReply, SimpleString
 
 VIEW = planned_view()
 

@@ -10,16 +10,16 @@ import trio
 import trio.testing
 from unit.cluster.plans import node_id, planned_view
 
-from pycluster.cluster.charter.rebalancing import Transfer
+from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.messages.requests import TransferProgress, TransferState
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import OpenSlot
-from pycluster.node.answers import OK, CommandError, CommandReply
 from pycluster.node.commands import migration as migration_commands
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.handling import CommandCall
 from pycluster.node.commands.migration import MigrationCommands
+from pycluster.node.replies import OK, CommandError, CommandReply
 
 VIEW = planned_view()
 

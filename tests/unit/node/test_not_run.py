@@ -1,6 +1,6 @@
 """What a primary sends that can't be run here, and how often all data is asked for again."""
 
-from pycluster.node.replication.not_run import FULL_SYNCS_MAX, ApplyFailures
+from pycluster.node.replication.apply_failures import FULL_SYNCS_MAX, ApplyFailures
 
 
 def test_the_same_thing_is_asked_for_again_once() -> None:

@@ -7,11 +7,15 @@ import attrs
 import pytest
 import trio
 
-from pycluster.cluster.care.handover import SwitchoverOutcome
-from pycluster.cluster.messages.runs import CleanShutdown
+from pycluster.cluster.controller.switchover import SwitchoverOutcome
+from pycluster.cluster.messages.incarnations import CleanShutdown
 from pycluster.node.member.bus_link import BUS_DISCONNECTED
-from pycluster.node.member.parting import CATCH_UP_TIMEOUT_S, REPLICA_SYNC_TIMEOUT_S, ShutdownCoordinator
-from pycluster.runtime.full_stop import create_shutdown_marker
+from pycluster.node.member.shutdown_coordinator import (
+    CATCH_UP_TIMEOUT_S,
+    REPLICA_SYNC_TIMEOUT_S,
+    ShutdownCoordinator,
+)
+from pycluster.runtime.shutdown_marker import create_shutdown_marker
 
 LOADING, NO_COPY = SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value
 

@@ -4,7 +4,7 @@ import socket
 
 import trio
 
-from pycluster.cluster.messages.runs import ProbeReport
+from pycluster.cluster.messages.incarnations import ProbeReport
 from pycluster.node.replication.reachability import Reachability
 
 

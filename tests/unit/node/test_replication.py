@@ -12,8 +12,8 @@ import trio
 import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
 
-from pycluster.node.replication import replication
-from pycluster.node.replication.replication import PrimaryAddress, PrimaryLink
+from pycluster.node.replication import primary_link
+from pycluster.node.replication.primary_link import PrimaryAddress, PrimaryLink
 
 ID = "a" * 40
 HOST = "127.0.0.1"
@@ -154,8 +154,8 @@ async def say_nothing(stream: trio.SocketStream) -> None:
 
 @pytest.fixture
 def engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[FollowingEngine]:
-    monkeypatch.setattr(replication, "RETRY_FIRST_MS", 1)
-    monkeypatch.setattr(replication, "RETRY_MAX_MS", 4)
+    monkeypatch.setattr(primary_link, "RETRY_FIRST_MS", 1)
+    monkeypatch.setattr(primary_link, "RETRY_MAX_MS", 4)
     engine = FollowingEngine()
     yield engine
     engine.close()
@@ -232,7 +232,7 @@ async def test_a_link_that_is_lost_again_and_again_is_in_the_log_once_and_in_inf
             await followed.wait()
             followed = engine.followed
             if number == 4:
-                monkeypatch.setattr(replication, "STABLE_LINK_MS", 1)
+                monkeypatch.setattr(primary_link, "STABLE_LINK_MS", 1)
             engine.events.append(("link-down", "it was closed"))
             link.handle_events()
         await followed.wait()

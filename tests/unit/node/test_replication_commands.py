@@ -5,10 +5,10 @@ import random
 import pytest
 from unit.node.test_replication import FollowingEngine
 
-from pycluster.node.answers import OK, CommandError, SimpleString
 from pycluster.node.commands.handling import CommandCall
 from pycluster.node.commands.replication import ReplicationCommands
-from pycluster.node.replication.replication import PrimaryLink
+from pycluster.node.replication.primary_link import PrimaryLink
+from pycluster.node.replies import OK, CommandError, SimpleString
 
 
 def call(*words: bytes) -> CommandCall:

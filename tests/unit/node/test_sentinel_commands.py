@@ -8,14 +8,14 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 from unit.cluster.plans import CLUSTER_ID, node_id, run_id
 
-from pycluster.cluster.messages.known_view import CachedView
+from pycluster.cluster.messages.cached_view import CachedView
 from pycluster.cluster.view import AnnouncedAddress, ClusterView, Health, NodeRecord, Role
-from pycluster.node.answers import CommandError, CommandReply, SimpleString
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.handling import CommandCall
 from pycluster.node.commands.sentinel import SentinelCommands, known_address
-from pycluster.node.member.switch_news import DELAY_S, SwitchMasterNotifier
+from pycluster.node.member.switch_master import DELAY_S, SwitchMasterNotifier
+from pycluster.node.replies import CommandError, CommandReply, SimpleString
 
 PORT = 6379
 

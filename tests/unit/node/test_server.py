@@ -18,7 +18,7 @@ from unit.node.specs import node_spec
 
 from pycluster.bus import process as bus
 from pycluster.bus.spec import BusSpec
-from pycluster.files.first_state import create_state
+from pycluster.files.initial_state import create_state
 from pycluster.node._engine import EngineError, key_slot
 from pycluster.node.member import process as member_server
 from pycluster.node.member.process import serve_member

@@ -2,10 +2,10 @@
 
 import pytest
 
-from pycluster.node.answers import OK, CommandError
 from pycluster.node.commands.handling import CommandCall
 from pycluster.node.commands.server_import import ImportCapableLink
-from pycluster.node.replication.replication import PrimaryAddress
+from pycluster.node.replication.primary_link import PrimaryAddress
+from pycluster.node.replies import OK, CommandError
 
 SOURCE, OTHER = PrimaryAddress("old", 6379), PrimaryAddress("127.0.0.1", 7007)
 

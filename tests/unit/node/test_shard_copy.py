@@ -8,14 +8,14 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from pycluster.cluster.charter.charter import Incarnation
-from pycluster.cluster.copies import MAX_REPLICA_LAG_MS, ReplicationPosition
-from pycluster.cluster.messages.runs import NodeDirective, ReplicationState
+from pycluster.cluster.map.cluster_map import Incarnation
+from pycluster.cluster.messages.incarnations import NodeDirective, ReplicationState
+from pycluster.cluster.replication_position import MAX_REPLICA_LAG_MS, ReplicationPosition
 from pycluster.node import _engine
 from pycluster.node.process.loading import StoredData
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.data_origin import DataOrigin
-from pycluster.node.replication.shard_copy import NO_FAILOVER, ShardState
+from pycluster.node.replication.shard_state import NO_FAILOVER, ShardState
 from pycluster.runtime import clock
 
 HERE, THERE = "5" * 40, "6" * 40

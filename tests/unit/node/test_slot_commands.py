@@ -7,15 +7,15 @@ import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_cluster_map
 
-from pycluster.cluster.care.charter_view import build_view
-from pycluster.cluster.charter.changes import AtomicChanges, apply_changes
-from pycluster.cluster.charter.charter import ClusterMap
+from pycluster.cluster.controller.view_builder import build_view
+from pycluster.cluster.map.changes import AtomicChanges, apply_changes
+from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.requests import ChangeSlots
-from pycluster.node.answers import OK, CommandError, CommandReply
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.handling import CommandCall
 from pycluster.node.commands.slots import SlotCommands
+from pycluster.node.replies import OK, CommandError, CommandReply
 
 
 @attrs.define

@@ -12,12 +12,12 @@ import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.plans import node_id, planned_view, run_of
 
+from pycluster.cluster.messages.incarnations import ExportDirective, ExportReport
 from pycluster.cluster.messages.local import TopologyUpdate
-from pycluster.cluster.messages.runs import ExportDirective, ExportReport
 from pycluster.cluster.slots import SlotRange, bitmap
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.import_link import MigrationTarget
-from pycluster.node.replication.replication import PrimaryAddress
+from pycluster.node.replication.primary_link import PrimaryAddress
 from pycluster.node.replication.slot_export import SlotExport
 
 SLOTS = (SlotRange(5, 6),)

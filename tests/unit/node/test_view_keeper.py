@@ -5,9 +5,9 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 from unit.cluster.plans import planned_view
 
-from pycluster.cluster.messages.known_view import CachedView
+from pycluster.cluster.messages.cached_view import CachedView
 from pycluster.files.view_file import load_view
-from pycluster.node.member.view_keeper import ViewSaver
+from pycluster.node.member.view_saver import ViewSaver
 
 
 async def test_the_newest_view_is_kept_when_the_node_ends(tmp_path, mock_clock):

@@ -2,7 +2,11 @@
 
 from pathlib import Path
 
-from pycluster.runtime.full_stop import create_shutdown_marker, is_cluster_shutdown, remove_shutdown_marker
+from pycluster.runtime.shutdown_marker import (
+    create_shutdown_marker,
+    is_cluster_shutdown,
+    remove_shutdown_marker,
+)
 
 
 def test_the_sign_counts_while_the_process_lives_that_made_it(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 CONFIG = UpOptions(nodes=1, replicas=0).new_config()
 (NODE,) = CONFIG.nodes

@@ -10,11 +10,11 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from pycluster.runtime import clock
-from pycluster.supervisor.backups.keeper import BackupScheduler
 from pycluster.supervisor.backups.schedule import Schedule, backup_name, last_backup_error, list_backups
+from pycluster.supervisor.backups.scheduler import BackupScheduler
+from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look.news import EventWatcher
 
 CLUSTER = "0123456789" * 4
 NOW_MS = 1_800_000_000_000

@@ -16,10 +16,8 @@ from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.settings import AwaitSettings, SettingsReply
 from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.processes import ProcessIdentity
-from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
-from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.links import bus_watch
-from pycluster.supervisor.links.bus_watch import (
+from pycluster.supervisor.connections import bus_watchdog
+from pycluster.supervisor.connections.bus_watchdog import (
     CHECK_INTERVAL_MS,
     STARTING_MS_MAX,
     STOPPED_MS_MAX,
@@ -30,6 +28,8 @@ from pycluster.supervisor.links.bus_watch import (
     query_bus,
     watch_bus,
 )
+from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
+from pycluster.supervisor.directory.records import FileLock
 
 
 def _first_problem(silence: BusHangDetector, *, is_stopped: bool, begin_ms: int) -> tuple[int, str]:
@@ -113,8 +113,8 @@ def stopped(sleeping: subprocess.Popen[bytes]) -> subprocess.Popen[bytes]:
 async def test_a_bus_whose_directory_was_moved_goes_on(
     sleeping: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(bus_watch, "CHECK_INTERVAL_MS", 5)
-    monkeypatch.setattr(bus_watch, "UNRESPONSIVE_MS_MAX", 10)
+    monkeypatch.setattr(bus_watchdog, "CHECK_INTERVAL_MS", 5)
+    monkeypatch.setattr(bus_watchdog, "UNRESPONSIVE_MS_MAX", 10)
     identity = ProcessIdentity.of(sleeping.pid)
     assert identity is not None
     answers = iter([True, *[False] * 20])
@@ -124,9 +124,9 @@ async def test_a_bus_whose_directory_was_moved_goes_on(
         if answers_now is None:
             scope.cancel()
         if not answers_now:
-            raise bus_watch.NoStatusError("no such file")
+            raise bus_watchdog.NoStatusError("no such file")
 
-    monkeypatch.setattr(bus_watch, "query_bus_status", ask_bus)
+    monkeypatch.setattr(bus_watchdog, "query_bus_status", ask_bus)
     with trio.fail_after(WAIT_TIMEOUT_S), trio.CancelScope() as scope:
         await watch_bus(identity, tmp_path / "bus.sock")
     assert scope.cancelled_caught
@@ -136,8 +136,8 @@ async def test_a_bus_whose_directory_was_moved_goes_on(
 async def test_a_bus_whose_socket_alone_was_deleted_is_killed(
     sleeping: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(bus_watch, "CHECK_INTERVAL_MS", 5)
-    monkeypatch.setattr(bus_watch, "UNRESPONSIVE_MS_MAX", 10)
+    monkeypatch.setattr(bus_watchdog, "CHECK_INTERVAL_MS", 5)
+    monkeypatch.setattr(bus_watchdog, "UNRESPONSIVE_MS_MAX", 10)
     (tmp_path / BUS_PID_NAME).touch()
     identity = ProcessIdentity.of(sleeping.pid)
     assert identity is not None
@@ -145,9 +145,9 @@ async def test_a_bus_whose_socket_alone_was_deleted_is_killed(
 
     async def ask_bus(_socket: Path) -> None:
         if not next(answers, False):
-            raise bus_watch.NoStatusError("no such file")
+            raise bus_watchdog.NoStatusError("no such file")
 
-    monkeypatch.setattr(bus_watch, "query_bus_status", ask_bus)
+    monkeypatch.setattr(bus_watchdog, "query_bus_status", ask_bus)
     with trio.fail_after(20):
         await watch_bus(identity, tmp_path / "bus.sock")
     assert sleeping.wait() == -signal.SIGKILL
@@ -156,8 +156,8 @@ async def test_a_bus_whose_socket_alone_was_deleted_is_killed(
 async def test_a_stopped_bus_is_killed(
     stopped: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(bus_watch, "CHECK_INTERVAL_MS", 5)
-    monkeypatch.setattr(bus_watch, "STOPPED_MS_MAX", 10)
+    monkeypatch.setattr(bus_watchdog, "CHECK_INTERVAL_MS", 5)
+    monkeypatch.setattr(bus_watchdog, "STOPPED_MS_MAX", 10)
     identity = ProcessIdentity.of(stopped.pid)
     assert identity is not None
     with trio.fail_after(WAIT_TIMEOUT_S):

@@ -3,7 +3,7 @@
 import threading
 from pathlib import Path
 
-from pycluster.supervisor.directory.change_turn import change_lock
+from pycluster.supervisor.directory.change_lock import change_lock
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
 

@@ -8,22 +8,22 @@ from pathlib import Path
 import attrs
 import pytest
 
-from pycluster.cluster.charter.charter import ClusterMap, HostRecord
+from pycluster.cluster.consensus.persistent_state import initial_cluster_map
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.messages.settings import SettingsReply
-from pycluster.cluster.votes.memory import initial_cluster_map
 from pycluster.runtime import clock
+from pycluster.supervisor.diagnostics.cluster_settings import ObservedSetting
+from pycluster.supervisor.diagnostics.setting_checks import check_setting_drift
+from pycluster.supervisor.directory.bus_state import to_planned_nodes
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import to_planned_nodes
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.look.common_settings import ObservedSetting
-from pycluster.supervisor.look.setting_findings import check_setting_drift
-from pycluster.supervisor.plan.common_change import (
+from pycluster.supervisor.provisioning.cluster_wide_change import validation_error
+from pycluster.supervisor.provisioning.settings_validation import (
     check_change,
     cluster_wide_restriction,
     max_clients_for_fd_limit,
 )
-from pycluster.supervisor.plan.common_request import validation_error
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 SILENT = SettingsReply(problem="Connection refused", is_unreachable=True)
 WELL = SettingsReply()

@@ -8,14 +8,17 @@ from typing import Any
 import attrs
 import pytest
 
-from pycluster.cluster.charter.common_settings import ClusterSettings
-from pycluster.cluster.charter.setting_changes import ChangeSettings
+from pycluster.cluster.map.cluster_settings import ClusterSettings
+from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.plan import common_options
-from pycluster.supervisor.plan.common_request import PartiallyAppliedError, UnresponsiveHostsError
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning import cluster_wide_options
+from pycluster.supervisor.provisioning.cluster_wide_change import (
+    PartiallyAppliedError,
+    UnresponsiveHostsError,
+)
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
 @pytest.fixture
@@ -28,9 +31,9 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[dict[str, str]]:
         return []
 
     cluster_map = SimpleNamespace(hosts=("one", "two"), members=(), shards_by_id={})
-    monkeypatch.setattr(common_options, "load_cluster_map", lambda _directory: cluster_map)
-    monkeypatch.setattr(common_options, "query_settings", lambda *_: ([], []))
-    monkeypatch.setattr(common_options, "change_cluster_wide", change_all)
+    monkeypatch.setattr(cluster_wide_options, "load_cluster_map", lambda _directory: cluster_map)
+    monkeypatch.setattr(cluster_wide_options, "query_settings", lambda *_: ([], []))
+    monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", change_all)
     return changes
 
 
@@ -42,7 +45,7 @@ def config_with(common: dict[str, str] | None = None, /, **settings: str) -> Clu
 
 def give(config: ClusterConfig, **given: str) -> list[str]:
     settings = {name.replace("_", "-"): value for name, value in given.items()}
-    return common_options.apply_to_all_hosts(ClusterDirectory(Path("here")), config, settings)
+    return cluster_wide_options.apply_to_all_hosts(ClusterDirectory(Path("here")), config, settings)
 
 
 def test_what_files_addresses_and_the_bus_have_to_do_with_stays(asked: list[dict[str, str]]) -> None:
@@ -85,7 +88,7 @@ def test_a_host_that_cannot_follow_leaves_a_change_to_this_one(
     def refused(*_: object) -> list[str]:
         raise SupervisorError("host two is of an earlier version. Nothing has changed")
 
-    monkeypatch.setattr(common_options, "change_cluster_wide", refused)
+    monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", refused)
     [said] = give(config_with(), hz="20")
     assert said == "only this host gets hz, as not all can: host two is of an earlier version"
     # What all hosts have in common is the same on all, or stays.
@@ -99,7 +102,7 @@ def test_a_password_does_not_change_here_alone_because_a_host_is_silent(
     def silent(*_: object) -> list[str]:
         raise UnresponsiveHostsError("no answer from host two")
 
-    monkeypatch.setattr(common_options, "change_cluster_wide", silent)
+    monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", silent)
     with pytest.raises(UnresponsiveHostsError):
         give(config_with(requirepass="old"), requirepass="new")
 
@@ -110,6 +113,6 @@ def test_a_change_that_has_been_decided_is_no_affair_of_this_host(
     def half_way(*_: object) -> list[str]:
         raise PartiallyAppliedError("not all nodes can follow")
 
-    monkeypatch.setattr(common_options, "change_cluster_wide", half_way)
+    monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", half_way)
     with pytest.raises(PartiallyAppliedError):
         give(config_with(), hz="20")

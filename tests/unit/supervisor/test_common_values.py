@@ -1,10 +1,10 @@
 """What a host's nodes run with where all hosts have settings in common."""
 
-from pycluster.cluster.charter.common_settings import ClusterSetting, ClusterSettings
+from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
 from pycluster.supervisor.directory.node_settings import effective_settings
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
 def _common(**values: str) -> ClusterSettings:

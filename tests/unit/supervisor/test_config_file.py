@@ -5,7 +5,7 @@ from pathlib import Path
 import click
 import pytest
 
-from pycluster.supervisor.commands.option_words import parse_options
+from pycluster.supervisor.commands.option_parser import parse_options
 from pycluster.supervisor.commands.settings_command import SettingsCommand
 from pycluster.supervisor.commands.up import up
 from pycluster.supervisor.errors import InputError

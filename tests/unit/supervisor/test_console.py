@@ -9,18 +9,18 @@ from unit.cluster.plans import CLUSTER_ID
 
 from pycluster.supervisor.console.keyspaces import Keyspace, keyspaces
 from pycluster.supervisor.console.lists import ListsQuery, NodeLists, big_keys, hot_keys, slow_calls
+from pycluster.supervisor.console.monitor import event_fields
+from pycluster.supervisor.console.problems import describe_problems
 from pycluster.supervisor.console.site import content_security_policy, is_own_host
 from pycluster.supervisor.console.timeline import POINTS_MAX, Point, Timeline, point_between
-from pycluster.supervisor.console.trouble import describe_problems
-from pycluster.supervisor.console.watch import event_fields
+from pycluster.supervisor.diagnostics.events import ClusterEvent
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.figures.gathering import NodeResult, Sample
-from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
-from pycluster.supervisor.figures.overview import NodeRow, Overview
-from pycluster.supervisor.figures.rates import Rates
-from pycluster.supervisor.look.happenings import ClusterEvent
-from pycluster.supervisor.plan.ports import parse_console_port
+from pycluster.supervisor.provisioning.ports import parse_console_port
+from pycluster.supervisor.stats.collector import NodeResult, Sample
+from pycluster.supervisor.stats.node_stats import Histogram, NodeStats
+from pycluster.supervisor.stats.overview import NodeRow, Overview
+from pycluster.supervisor.stats.rates import Rates
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
 PAGE_BYTES_MAX = 60_000

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from pycluster.supervisor.connections import control
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.links import control
 
 
 def test_a_supervisor_that_ends_before_it_answers_may_have_begun_what_was_asked(tmp_path: Path) -> None:

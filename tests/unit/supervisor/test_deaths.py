@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.supervisor.processes import deaths
-from pycluster.supervisor.processes.deaths import CrashDiagnoser
+from pycluster.supervisor.processes import crash_diagnosis
+from pycluster.supervisor.processes.crash_diagnosis import CrashDiagnoser
 
 
 def test_a_node_that_keeps_ending_is_described_by_its_last_words(tmp_path: Path) -> None:
@@ -18,7 +18,7 @@ def test_a_node_that_keeps_ending_is_described_by_its_last_words(tmp_path: Path)
 
 def test_want_of_memory_is_named_at_the_first_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     counts = tmp_path / "vmstat"
-    monkeypatch.setattr(deaths, "VMSTAT", counts)
+    monkeypatch.setattr(crash_diagnosis, "VMSTAT", counts)
     counts.write_text("pgfault 7\noom_kill 2\n")
     seen = CrashDiagnoser()
     assert seen.reason(-9, 1, tmp_path) == ""

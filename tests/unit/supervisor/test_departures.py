@@ -4,12 +4,12 @@ import attrs
 import pytest
 from unit.cluster.plans import shard_ids
 
-from pycluster.cluster.charter.charter import ClusterMap
-from pycluster.cluster.votes.memory import initial_cluster_map
+from pycluster.cluster.consensus.persistent_state import initial_cluster_map
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.supervisor.directory.bus_state import to_planned_nodes
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.directory.state import to_planned_nodes
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.plan.departures import names, plan_removal
+from pycluster.supervisor.provisioning.node_removal import names, plan_removal
 
 
 def cluster(*, primaries: int = 3, replicas: int = 1, more: str = "", **settings: str) -> ClusterConfig:

@@ -7,14 +7,14 @@ import pytest
 from unit.supervisor.test_table import PRIMARY
 
 from pycluster.files.lease_page import PAGE_NAME, LeasePage
+from pycluster.supervisor.diagnostics.hosts import lease_problem
 from pycluster.supervisor.directory.cluster_config import NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.look.host_notes import lease_problem
-from pycluster.supervisor.report.connecting import Credentials, connection_instructions
+from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
 from pycluster.supervisor.report.report import ClusterReport, ProcessReport
-from pycluster.supervisor.tree.audience import DisplayOptions
-from pycluster.supervisor.tree.children import Child, ChildEvent
-from pycluster.supervisor.tree.display import PlainDisplay
+from pycluster.supervisor.supervision.children import Child, ChildEvent
+from pycluster.supervisor.supervision.display import PlainDisplay
+from pycluster.supervisor.supervision.display_options import DisplayOptions
 
 AUDIENCE = DisplayOptions(started_ms=0, status_command="look", stop_command="stop", is_foreground=True)
 REPORT = ClusterReport(

@@ -10,7 +10,7 @@ from pycluster.supervisor.commands import down
 from pycluster.supervisor.commands.down import stop_cluster
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
 def test_one_that_finds_another_at_work_waits_for_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

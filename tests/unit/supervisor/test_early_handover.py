@@ -7,14 +7,14 @@ import attrs
 import hiredis
 import pytest
 
-from pycluster.cluster.charter.charter import Incarnation
+from pycluster.cluster.map.cluster_map import Incarnation
+from pycluster.supervisor.connections.probe import Target
+from pycluster.supervisor.directory.bus_state import load_cluster_map, write_initial_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.formats import release_record
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import load_cluster_map, write_initial_state
-from pycluster.supervisor.links.probe import Target
-from pycluster.supervisor.tree import early_handover
-from pycluster.supervisor.tree.early_handover import runs_legacy_version, switch_over_early
+from pycluster.supervisor.supervision import early_handover
+from pycluster.supervisor.supervision.early_handover import runs_legacy_version, switch_over_early
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
 PRIMARY, REPLICA = CONFIG.nodes

@@ -8,8 +8,12 @@ import pytest
 from pycluster.supervisor.commands.node import node
 from pycluster.supervisor.directory.cluster_config import ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.plan.exposure import exposure_warnings, memcached_auth_notes, password_warnings
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning.exposure import (
+    exposure_warnings,
+    memcached_auth_notes,
+    password_warnings,
+)
+from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
 from pycluster.supervisor.settings.open_users import passwordless_users
 

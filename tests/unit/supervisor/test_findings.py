@@ -6,15 +6,15 @@ from typing import Any
 import attrs
 import pytest
 
-from pycluster.files.first_state import STATE_NAME
+from pycluster.files.initial_state import STATE_NAME
 from pycluster.files.view_file import VIEW_NAME
 from pycluster.supervisor.commands.doctor import repair
+from pycluster.supervisor.diagnostics.checks import read_files, run_checks
+from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files, persistent_findings
+from pycluster.supervisor.diagnostics.remedies import Remedy, redis_cli
+from pycluster.supervisor.directory.bus_state import write_initial_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import write_initial_state
-from pycluster.supervisor.look.examination import read_files, run_checks
-from pycluster.supervisor.look.findings import ClusterFiles, Finding, check_files, persistent_findings
-from pycluster.supervisor.look.remedies import Remedy, redis_cli
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 CONFIG = UpOptions(nodes=4, replicas=1, port=7000).new_config()
 

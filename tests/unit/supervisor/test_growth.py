@@ -16,21 +16,22 @@ from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.bus import process as bus
 from pycluster.bus.spec import BusSpec
-from pycluster.files.first_state import STATE_NAME
+from pycluster.files.initial_state import STATE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.state_format import to_persistent_state
 from pycluster.runtime import clock
 from pycluster.runtime.processes import ProcessIdentity
+from pycluster.supervisor.connections.probe import Target
+from pycluster.supervisor.directory.bus_state import write_initial_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import write_initial_state
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.links.probe import Target
-from pycluster.supervisor.plan.ports import bind_errno, free_port_range
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
+from pycluster.supervisor.provisioning.ports import bind_errno, free_port_range
 from pycluster.supervisor.report.node_replies import NodeReply, NodeRole
-from pycluster.supervisor.tree import growth, keeper, tree
-from pycluster.supervisor.tree.growth import Membership, RefusedError
+from pycluster.supervisor.supervision import child_manager, process_tree
+from pycluster.supervisor.supervision import membership as growth
+from pycluster.supervisor.supervision.membership import Membership, RefusedError
 
 
 class SleepingForker:
@@ -64,12 +65,12 @@ class Host:
     forker: SleepingForker
 
     @asynccontextmanager
-    async def supervised(self) -> AsyncIterator[tuple[Membership, tree.ProcessTree]]:
+    async def supervised(self) -> AsyncIterator[tuple[Membership, process_tree.ProcessTree]]:
         """A supervisor at work."""
         config = self.directory.load()
         assert config is not None
         sockets = PlainSockets()
-        processes = tree.ProcessTree(
+        processes = process_tree.ProcessTree(
             self.directory,
             config,
             self.forker,  # type: ignore[arg-type]
@@ -126,9 +127,9 @@ async def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
     def end(_target: Target, identity: ProcessIdentity) -> None:
         forker.processes[identity.pid].kill()
 
-    monkeypatch.setattr(keeper, "probe_node", ask)
+    monkeypatch.setattr(child_manager, "probe_node", ask)
     monkeypatch.setattr(growth, "REDIRECT_GRACE_S", 0)
-    for module in (tree, growth):
+    for module in (process_tree, growth):
         monkeypatch.setattr(module, "end_without_saving", end)
     async with trio.open_nursery() as tasks:
         await tasks.start(partial(bus.serve, BusSpec(cluster_id=config.cluster_id, directory=directory.path)))

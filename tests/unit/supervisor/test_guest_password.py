@@ -5,7 +5,7 @@ from hashlib import sha256
 import pytest
 
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.tree.guest_password import NO_PASSWORD, PROTECTED, derive_join_password
+from pycluster.supervisor.supervision.join_password import NO_PASSWORD, PROTECTED, derive_join_password
 
 
 def user(*passwords: str, flags: tuple[str, ...] = ("on",), commands: str = "+@all") -> dict[str, object]:

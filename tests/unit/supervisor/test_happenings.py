@@ -3,11 +3,11 @@
 import attrs
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
-from pycluster.cluster.charter.charter import HostRecord
-from pycluster.files.first_state import STATE_NAME
+from pycluster.cluster.map.cluster_map import HostRecord
+from pycluster.files.initial_state import STATE_NAME
+from pycluster.supervisor.diagnostics import event_watcher
+from pycluster.supervisor.diagnostics.events import events_between
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.look import news
-from pycluster.supervisor.look.happenings import events_between
 
 OTHER, THIRD = "b" * 40, "c" * 40
 
@@ -46,13 +46,13 @@ async def test_a_change_of_primary_is_told_though_no_history_has_it(tmp_path, mo
         shards=(attrs.evolve(shard, primary_id=replica.node_id, in_sync_set=()), *before.shards[1:]),
     )
     (tmp_path / STATE_NAME).touch()
-    monkeypatch.setattr(news, "HISTORY_WAIT_MS", 0)
-    following = news.EventWatcher(ClusterDirectory(tmp_path))
-    monkeypatch.setattr(news, "load_cluster_map", lambda _directory: before)
+    monkeypatch.setattr(event_watcher, "HISTORY_WAIT_MS", 0)
+    following = event_watcher.EventWatcher(ClusterDirectory(tmp_path))
+    monkeypatch.setattr(event_watcher, "load_cluster_map", lambda _directory: before)
     assert await following.poll() == []
     (tmp_path / STATE_NAME).rename(tmp_path / "old")
     (tmp_path / STATE_NAME).touch()
-    monkeypatch.setattr(news, "load_cluster_map", lambda _directory: after)
+    monkeypatch.setattr(event_watcher, "load_cluster_map", lambda _directory: after)
     (told,) = await following.poll()
     names = before.names
     assert (

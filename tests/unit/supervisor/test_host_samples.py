@@ -4,10 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from pycluster.cluster.charter.charter import HostRecord
+from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics import host_samples
-from pycluster.supervisor.metrics.page import MetricsPage
+from pycluster.supervisor.metrics.exposition import MetricsPage
 
 UP, DOWN = "a" * 40, "b" * 40
 

@@ -7,10 +7,10 @@ import pytest
 
 from pycluster.supervisor.commands.hotkeys import format_table
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.figures.gathering import NodeResult, Sample
-from pycluster.supervisor.figures.hot_keys import ClusterKey, HotKey, HotKeysQuery, merge_hot_keys
 from pycluster.supervisor.report.key_names import format_key
 from pycluster.supervisor.report.node_replies import ProbeError
+from pycluster.supervisor.stats.collector import NodeResult, Sample
+from pycluster.supervisor.stats.hot_keys import ClusterKey, HotKey, HotKeysQuery, merge_hot_keys
 
 
 def reply(name: str, reads: int, writes: int = 0, size: int = 50) -> list[Any]:

@@ -10,9 +10,15 @@ import trio
 from pycluster.client import Cluster
 from pycluster.client.errors import ClusterError
 from pycluster.node.replication.handshake import HandshakeError, ReplicaInfo
-from pycluster.node.replication.replication import PrimaryAddress, connect
+from pycluster.node.replication.primary_link import PrimaryAddress, connect
+from pycluster.supervisor.connections.probe import (
+    Target,
+    client_options,
+    execute,
+    probe_node,
+    probe_node_blocking,
+)
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.links.probe import Target, client_options, execute, probe_node, probe_node_blocking
 from pycluster.supervisor.report.node_replies import ProbeError
 
 PASSWORD = "the password of all"

@@ -9,13 +9,13 @@ from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map
 
 from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.bus.runner.runner import NO_QUORUM
-from pycluster.cluster.charter.charter import HostRecord
-from pycluster.cluster.messages.hosts import ClusterInfoReply, JoinReply, JoinRequest
+from pycluster.cluster.map.cluster_map import HostRecord
+from pycluster.cluster.messages.join import ClusterInfoReply, JoinReply, JoinRequest
+from pycluster.supervisor.diagnostics.hosts import host_lines, is_needed_for_quorum
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look.host_notes import host_lines, is_needed_for_quorum
-from pycluster.supervisor.plan.host_options import HostOptions, read_secret
-from pycluster.supervisor.plan.joining import JoiningHost, JoinTarget, UnreachableError
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
+from pycluster.supervisor.provisioning.joining import JoiningHost, JoinTarget, UnreachableError
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 SECRET = "known to all of them"
 SETTINGS = {"maxmemory": "100mb", "aclfile": "/etc/users.acl", "consistency": "acknowledged"}
@@ -181,8 +181,8 @@ def test_a_host_that_replaces_the_coordinator_joins_when_there_is_another(
             return JoinReply(cluster_map=visitor.cluster.cluster_map), None, ""
         return attrs.evolve(visitor.cluster, coordinator=other), None, ""
 
-    monkeypatch.setattr("pycluster.supervisor.plan.joining._query_bus", ask)
-    monkeypatch.setattr("pycluster.supervisor.plan.joining.POLL_INTERVAL_S", 0)
+    monkeypatch.setattr("pycluster.supervisor.provisioning.joining._query_bus", ask)
+    monkeypatch.setattr("pycluster.supervisor.provisioning.joining.POLL_INTERVAL_S", 0)
     visitor.join(UpOptions(bind="10.0.0.2").config_for_join(visitor))
     assert asked == [
         ("10.0.0.9", "JoinRequest"),
@@ -216,7 +216,7 @@ def test_a_host_asks_again_when_the_others_have_chosen_a_coordinator_meanwhile(
         asked.append(there.host)
         return JoinReply(problem=NO_QUORUM), None, ""
 
-    monkeypatch.setattr("pycluster.supervisor.plan.joining._query_bus", ask)
+    monkeypatch.setattr("pycluster.supervisor.provisioning.joining._query_bus", ask)
     with pytest.raises(InputError, match="could not decide"):
         visitor.join(UpOptions(bind="10.0.0.2").config_for_join(visitor))
     assert asked == ["10.0.0.1", "10.0.0.3"]

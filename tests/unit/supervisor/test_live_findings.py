@@ -5,15 +5,13 @@ from typing import Any
 import attrs
 import pytest
 
-from pycluster.cluster.care.charter_view import build_view
+from pycluster.cluster.consensus.persistent_state import initial_cluster_map
+from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.messages.local import ReplicationStall, ShardWait
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, OpenSlot, SlotImport
-from pycluster.cluster.votes.memory import initial_cluster_map
 from pycluster.runtime import clock
-from pycluster.supervisor.directory.state import to_planned_nodes
-from pycluster.supervisor.look.findings import Finding
-from pycluster.supervisor.look.live_findings import (
+from pycluster.supervisor.diagnostics.cluster_checks import (
     CheckContext,
     ClusterProbe,
     NodeProbe,
@@ -22,8 +20,10 @@ from pycluster.supervisor.look.live_findings import (
     check_shards,
     check_users,
 )
-from pycluster.supervisor.look.replication_findings import check_replication
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.diagnostics.findings import Finding
+from pycluster.supervisor.diagnostics.replication_checks import check_replication
+from pycluster.supervisor.directory.bus_state import to_planned_nodes
+from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.report.node_replies import NodeReply
 
 CONFIG = UpOptions(nodes=4, replicas=1, port=7000).new_config()

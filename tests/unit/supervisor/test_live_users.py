@@ -10,9 +10,13 @@ from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.plan import live_settings
-from pycluster.supervisor.plan.live_settings import apply_to_running_nodes, changed_settings, user_commands
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning import live_settings
+from pycluster.supervisor.provisioning.live_settings import (
+    apply_to_running_nodes,
+    changed_settings,
+    user_commands,
+)
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
 def test_each_user_is_made_anew_and_the_default_one_stays_what_the_settings_say() -> None:

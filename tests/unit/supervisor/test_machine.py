@@ -10,7 +10,7 @@ import pytest
 from pycluster.supervisor.commands.options import ClusterPath
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.plan import machine
+from pycluster.supervisor.provisioning import machine
 
 
 def config(maxmemory: str | None) -> ClusterConfig:

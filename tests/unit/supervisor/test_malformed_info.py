@@ -9,12 +9,12 @@ from prometheus_client.parser import text_string_to_metric_families
 from pycluster.runtime.info import info_fields
 from pycluster.supervisor.console.timeline import Timeline, point_between
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.figures.gathering import NodeResult, Sample
-from pycluster.supervisor.figures.node_figures import NodeStats
-from pycluster.supervisor.figures.overview import overview
+from pycluster.supervisor.metrics.exposition import MetricsPage
 from pycluster.supervisor.metrics.node_samples import add_node
-from pycluster.supervisor.metrics.page import MetricsPage
 from pycluster.supervisor.report.node_replies import ProbeError, StatusProbe
+from pycluster.supervisor.stats.collector import NodeResult, Sample
+from pycluster.supervisor.stats.node_stats import NodeStats
+from pycluster.supervisor.stats.overview import overview
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=1, replicas=0, settings={}, log_format="text")
 END = ",port=7001,state=online,offset=5,lag=0,type=replica"

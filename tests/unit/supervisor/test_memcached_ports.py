@@ -8,8 +8,8 @@ import pytest
 from pycluster.supervisor.directory import node_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.plan.live_settings import changed_settings
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning.live_settings import changed_settings
+from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort, parse_memcached_ports
 
 CACHE = MemcachedPort(port=11211, plain_port=11211)

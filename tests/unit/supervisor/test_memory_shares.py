@@ -6,14 +6,14 @@ from types import SimpleNamespace
 import pytest
 
 from pycluster.runtime import redis_conf
-from pycluster.supervisor.commands.option_words import parse_options
+from pycluster.supervisor.commands.option_parser import parse_options
 from pycluster.supervisor.directory import adoption, node_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.plan import common_change
-from pycluster.supervisor.plan.live_settings import changed_settings
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning import settings_validation
+from pycluster.supervisor.provisioning.live_settings import changed_settings
+from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings import memory
 from pycluster.supervisor.settings.memory import cache_bytes, parse_cache, parse_plain_ports, split_closed
 
@@ -157,17 +157,19 @@ def test_a_share_too_small_for_what_a_node_must_keep_is_refused(
     before, directory = make(cache="600mb", ports="6379"), ClusterDirectory(tmp_path)
     alive = {plan.node_id: SimpleNamespace(identity=SimpleNamespace(pid=0)) for plan in before.nodes}
     monkeypatch.setattr(adoption, "running_nodes", lambda *_: alive)
-    monkeypatch.setattr(common_change, "execute", lambda *_: [f"used_memory:{80 << 20}", ["maxmemory", "1"]])
+    monkeypatch.setattr(
+        settings_validation, "execute", lambda *_: [f"used_memory:{80 << 20}", ["maxmemory", "1"]]
+    )
     queue = ", ".join(plan.name for plan in before.nodes if plan.plain_port)
     for after in (before.with_cache("450mb"), before.with_plain_port(6381, [7100, 7101])):
         with pytest.raises(
             InputError, match=f"^{queue}: .* 75mb, writes would be refused. Nothing has changed"
         ):
-            common_change.check_shares(directory, before, after)
+            settings_validation.check_shares(directory, before, after)
     after = before.with_cache("540mb")
-    common_change.check_shares(directory, before, after)
+    settings_validation.check_shares(directory, before, after)
     # Who is full already may get more, however little.
-    common_change.check_shares(directory, before.with_cache("300mb"), before.with_cache("360mb"))
+    settings_validation.check_shares(directory, before.with_cache("300mb"), before.with_cache("360mb"))
     assert node_settings.describe_share(before, after) == [
         "each node's share of the cache is 90mb now, was 100mb"
     ]

@@ -5,10 +5,10 @@ import socket
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
 from pycluster.supervisor.metrics.cluster_samples import instance_label
+from pycluster.supervisor.metrics.exposition import MetricsPage, format_labels
 from pycluster.supervisor.metrics.node_samples import BOUNDS_US, COMMANDS_MAX, ERRORS_MAX, add_node
-from pycluster.supervisor.metrics.page import MetricsPage, format_labels
+from pycluster.supervisor.stats.node_stats import Histogram, NodeStats
 
 
 def read(page: MetricsPage) -> dict[str, list[tuple[dict[str, str], float]]]:

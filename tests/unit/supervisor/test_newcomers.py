@@ -8,8 +8,8 @@ from unit.supervisor.test_departures import cluster_map_of
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.plan.newcomers import NewNodes
-from pycluster.supervisor.plan.ports import free_port_range
+from pycluster.supervisor.provisioning.new_nodes import NewNodes
+from pycluster.supervisor.provisioning.ports import free_port_range
 
 
 def cluster(**settings: str) -> ClusterConfig:

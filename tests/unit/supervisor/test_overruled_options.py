@@ -2,9 +2,9 @@
 
 import attrs
 
-from pycluster.supervisor.claiming.notes import describe_overridden
 from pycluster.supervisor.directory.cluster_config import ClusterWideValue
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.startup.change_messages import describe_overridden
 
 
 def test_a_user_is_said_to_stay_only_if_this_up_has_not_changed_it() -> None:

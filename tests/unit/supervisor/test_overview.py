@@ -3,10 +3,10 @@
 import pytest
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.figures.gathering import NodeResult, Sample
-from pycluster.supervisor.figures.node_figures import Histogram, NodeStats
-from pycluster.supervisor.figures.overview import NodeRow, Overview, format_latency, format_number, overview
-from pycluster.supervisor.figures.rates import Rates, percentile
+from pycluster.supervisor.stats.collector import NodeResult, Sample
+from pycluster.supervisor.stats.node_stats import Histogram, NodeStats
+from pycluster.supervisor.stats.overview import NodeRow, Overview, format_latency, format_number, overview
+from pycluster.supervisor.stats.rates import Rates, percentile
 
 
 def figures(run_id: str = "one", *, calls: int = 0, hits: int = 0, misses: int = 0) -> NodeStats:

@@ -5,12 +5,12 @@ from unit.supervisor.test_table import PRIMARY, REPLICA
 
 from pycluster.files.history import FailoverRecord
 from pycluster.runtime import clock
-from pycluster.supervisor.advice import ack_warnings
 from pycluster.supervisor.commands.status import status_text
-from pycluster.supervisor.look.history import with_history
-from pycluster.supervisor.look.host_notes import multi_host_warnings
-from pycluster.supervisor.plan.host_options import HostOptions
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.diagnostics.history import with_history
+from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
+from pycluster.supervisor.hints import ack_warnings
+from pycluster.supervisor.provisioning.host_options import HostOptions
+from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.report.report import SERVING, ClusterReport, ProcessReport, WaitReport
 
 STARTED = FailoverRecord(

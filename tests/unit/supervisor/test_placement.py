@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.supervisor.processes import placement
-from pycluster.supervisor.processes.placement import claim_core, cores_for
+from pycluster.supervisor.processes import cpu_affinity
+from pycluster.supervisor.processes.cpu_affinity import claim_core, cores_for
 
 
 def test_with_fewer_cores_than_nodes_the_system_chooses() -> None:
@@ -33,8 +33,8 @@ def test_in_a_container_the_system_chooses(
         link = tmp_path / name
         link.parent.mkdir(parents=True, exist_ok=True)
         link.symlink_to(target)
-    monkeypatch.setattr(placement, "PROCESSES", tmp_path)
-    assert placement.core_claims_are_shared() is sees
+    monkeypatch.setattr(cpu_affinity, "PROCESSES", tmp_path)
+    assert cpu_affinity.core_claims_are_shared() is sees
 
 
 def test_no_two_nodes_claim_the_same_core_until_one_has_ended() -> None:

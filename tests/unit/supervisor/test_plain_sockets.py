@@ -12,8 +12,8 @@ import pytest
 from pycluster.runtime.client_sockets import remove_stale_sockets, socket_path
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.plan.up_options import UpOptions
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
 def test_a_socket_that_listens_follows_later_settings(tmp_path: Path) -> None:

@@ -5,21 +5,24 @@ from pathlib import Path
 import attrs
 import pytest
 
-from pycluster.cluster.charter.charter import ClusterMap
-from pycluster.cluster.messages.hosts import ClusterInfoReply
-from pycluster.cluster.votes.memory import initial_cluster_map
+from pycluster.cluster.consensus.persistent_state import initial_cluster_map
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.messages.join import ClusterInfoReply
 from pycluster.runtime import clock
+from pycluster.supervisor.directory.bus_state import to_planned_nodes
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import POLICY, eviction_policy
-from pycluster.supervisor.directory.state import to_planned_nodes
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.plan import policies
-from pycluster.supervisor.plan.common_change import check_change
-from pycluster.supervisor.plan.side_effects import preserve_noeviction, preserve_noeviction_on_join
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning import eviction_policies
+from pycluster.supervisor.provisioning.noeviction_overrides import (
+    preserve_noeviction,
+    preserve_noeviction_on_join,
+)
+from pycluster.supervisor.provisioning.settings_validation import check_change
+from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.transfer.backup import cluster_changes
-from pycluster.transfer.backup.kept_settings import Settings
+from pycluster.transfer.backup.saved_settings import Settings
 
 JOBS = 6379
 LRU = {POLICY: "allkeys-lru"}
@@ -66,11 +69,11 @@ def test_a_policy_that_changes_as_a_consequence_is_named(tmp_path: Path) -> None
     before = make("120mb", {})
     after = up(tmp_path, before, UpOptions(cache="0"))
     assert not after.port_settings
-    assert policies.describe_policies(before, after) == [
+    assert eviction_policies.describe_policies(before, after) == [
         "nodes with slots: maxmemory-policy is noeviction now, was allkeys-s3fifo"
     ]
     before = make(None, LRU)
-    assert policies.describe_policies(before, before.with_cache("120mb")) == [
+    assert eviction_policies.describe_policies(before, before.with_cache("120mb")) == [
         "port 6379: maxmemory-policy is noeviction now, was allkeys-lru"
     ]
 
@@ -97,9 +100,10 @@ def test_a_later_copy_evicts_nothing_if_its_primary_does_not(
     policy: str, kept: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     config = make(None, LRU)
-    monkeypatch.setattr(policies, "execute", lambda _target, _commands: [[POLICY, policy]])
+    monkeypatch.setattr(eviction_policies, "execute", lambda _target, _commands: [[POLICY, policy]])
     assert (
-        policies.replica_ports_needing_noeviction(config, {JOBS: cluster_map_of(config).members[0]}) == kept
+        eviction_policies.replica_ports_needing_noeviction(config, {JOBS: cluster_map_of(config).members[0]})
+        == kept
     )
 
 

@@ -5,9 +5,9 @@ import socket
 
 import pytest
 
-from pycluster.supervisor.directory.port_user import port_owner_suffix
+from pycluster.supervisor.directory.port_owner import port_owner_suffix
 from pycluster.supervisor.errors import StartError
-from pycluster.supervisor.plan import ports
+from pycluster.supervisor.provisioning import ports
 
 
 def test_no_port_is_given_twice_before_all_others_were(monkeypatch):

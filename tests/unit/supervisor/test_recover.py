@@ -2,7 +2,7 @@
 
 import pytest
 
-from pycluster.cluster.votes.leases import LEASE_MS, RENEW_INTERVAL_MS
+from pycluster.cluster.consensus.leases import LEASE_MS, RENEW_INTERVAL_MS
 from pycluster.files.lease_page import PAGE_NAME, LeasePage
 from pycluster.runtime import clock
 from pycluster.supervisor.commands import recover

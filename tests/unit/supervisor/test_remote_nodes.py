@@ -3,8 +3,8 @@
 import attrs
 from unit.cluster.plans import node_id, planned_cluster_map
 
-from pycluster.cluster.care.charter_view import build_view
-from pycluster.cluster.care.health import LocalNodeState
+from pycluster.cluster.controller.node_health import LocalNodeState
+from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import Health, NodeRecord
 from pycluster.supervisor.report.remote_nodes import with_remote_nodes

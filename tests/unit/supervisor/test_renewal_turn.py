@@ -6,31 +6,31 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.supervisor.directory import renewal_turn
+from pycluster.supervisor.directory import rolling_restart_lock
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 
 
 def test_a_second_restart_is_refused_and_says_by_whom(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path)
-    with renewal_turn.rolling_restart_lock(directory):
+    with rolling_restart_lock.rolling_restart_lock(directory):
         with (
             pytest.raises(SupervisorError, match=rf"another .* \(pid {os.getpid()}\) is restarting"),
-            renewal_turn.rolling_restart_lock(directory),
+            rolling_restart_lock.rolling_restart_lock(directory),
         ):
             pass
         # Nobody waits for the nodes.
-        renewal_turn.wait_for_new_supervisor(directory)
-    with renewal_turn.rolling_restart_lock(directory):
+        rolling_restart_lock.wait_for_new_supervisor(directory)
+    with rolling_restart_lock.rolling_restart_lock(directory):
         pass
 
 
 def test_commands_wait_while_the_supervisor_is_replaced(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path)
-    waiting = threading.Thread(target=renewal_turn.wait_for_new_supervisor, args=[directory])
-    with renewal_turn.rolling_restart_lock(directory) as turn:
+    waiting = threading.Thread(target=rolling_restart_lock.wait_for_new_supervisor, args=[directory])
+    with rolling_restart_lock.rolling_restart_lock(directory) as turn:
         with turn.replacing_supervisor():
             waiting.start()
-            waiting.join(3 * renewal_turn.POLL_INTERVAL_S)
+            waiting.join(3 * rolling_restart_lock.POLL_INTERVAL_S)
             assert waiting.is_alive()
         waiting.join()

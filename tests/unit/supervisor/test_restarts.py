@@ -11,12 +11,12 @@ from unit.supervisor.test_wholeness import CLUSTER_MAP, LOOK, node
 
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
-from pycluster.supervisor.plan.up_options import UpOptions
-from pycluster.supervisor.report.wholeness import ClusterState
-from pycluster.supervisor.tree import restarts
-from pycluster.supervisor.tree.children import Child
-from pycluster.supervisor.tree.restarts import NodeRestarter
-from pycluster.supervisor.tree.tree import ProcessTree
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.report.redundancy import ClusterState
+from pycluster.supervisor.supervision import restarts
+from pycluster.supervisor.supervision.children import Child
+from pycluster.supervisor.supervision.process_tree import ProcessTree
+from pycluster.supervisor.supervision.restarts import NodeRestarter
 
 PLANS = [
     attrs.evolve(plan, node_id=node_id(index))

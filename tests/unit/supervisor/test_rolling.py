@@ -5,9 +5,9 @@ import pytest
 from unit.supervisor.test_wholeness import LOOK, node
 
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.renewal import rolling
+from pycluster.supervisor.report.redundancy import ClusterState
 from pycluster.supervisor.report.report import NodeReport
-from pycluster.supervisor.report.wholeness import ClusterState
+from pycluster.supervisor.rolling_restart import nodes as rolling
 
 
 def look(*nodes: NodeReport) -> ClusterState:

@@ -6,7 +6,7 @@ import click
 import pytest
 
 from pycluster.runtime.secret_settings import SecretFileError
-from pycluster.supervisor.commands.option_words import parse_options
+from pycluster.supervisor.commands.option_parser import parse_options
 from pycluster.supervisor.commands.settings_command import SettingsCommand
 from pycluster.supervisor.errors import InputError
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.cluster.charter.rebalancing import Transfer
+from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.requests import (
     CancelTransfer,
@@ -22,8 +22,8 @@ from pycluster.cluster.slots import SlotRange
 from pycluster.runtime.frames import FrameDecoder, encode_frame
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.progress import Progress
-from pycluster.supervisor.slots import slot_moves
-from pycluster.supervisor.slots.slot_moves import BATCH_SLOTS, MigrationResult, migrate, split_into_batches
+from pycluster.supervisor.slots import migration
+from pycluster.supervisor.slots.migration import BATCH_SLOTS, MigrationResult, migrate, split_into_batches
 
 A, B, C = (letter * 40 for letter in "abc")
 NAMES = {A: "7000", B: "7001", C: "7002"}
@@ -122,7 +122,7 @@ def test_ctrl_c_cancels_the_rest_and_waits_for_what_has_become_of_it(bus: Talk) 
 
 
 def test_ctrl_c_is_heeded_while_there_is_no_bus(bus: Talk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(slot_moves, "RETRY_DELAY_S", 600)
+    monkeypatch.setattr(migration, "RETRY_DELAY_S", 600)
 
     def end(peer: Peer) -> None:
         peer.hear()
@@ -142,7 +142,7 @@ def test_a_problem_of_the_cluster_is_told(bus: Talk) -> None:
 
 
 def test_the_next_bus_is_asked_for_the_same(bus: Talk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(slot_moves, "RETRY_DELAY_S", 0)
+    monkeypatch.setattr(migration, "RETRY_DELAY_S", 0)
 
     def end(peer: Peer) -> None:
         peer.hear()
@@ -160,6 +160,6 @@ def test_the_next_bus_is_asked_for_the_same(bus: Talk, monkeypatch: pytest.Monke
 
 
 def test_without_a_bus_the_rest_stays_where_it_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(slot_moves, "RETRY_DELAY_S", 0)
+    monkeypatch.setattr(migration, "RETRY_DELAY_S", 0)
     with pytest.raises(SupervisorError, match="leaves the rest where it is"):
         migrate(tmp_path / "nobody.sock", TWO_PORTIONS, Shown(), NAMES)

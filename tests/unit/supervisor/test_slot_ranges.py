@@ -3,8 +3,8 @@
 import pytest
 
 from pycluster.cluster.slots import SlotRange, compress
+from pycluster.supervisor.diagnostics.slot_ranges import format_slots, parse_slots
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look.slot_ranges import format_slots, parse_slots
 
 
 def test_slots_are_given_one_by_one_or_in_ranges() -> None:

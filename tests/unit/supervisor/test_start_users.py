@@ -3,8 +3,8 @@
 from pathlib import Path
 
 from pycluster.supervisor.directory.cluster_config import ClusterWideValue
-from pycluster.supervisor.plan.start_users import without_user_changes
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning.start_users import without_user_changes
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 LINES = "bob on >b +@all\ncy on >c +@all"
 CONFIG = UpOptions(nodes=1, replicas=0, settings={"user": LINES}).new_config()

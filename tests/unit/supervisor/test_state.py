@@ -5,21 +5,21 @@ from pathlib import Path
 import attrs
 import pytest
 
-from pycluster.cluster.care.charter_view import build_view
-from pycluster.cluster.charter.charter import HostRecord
-from pycluster.cluster.votes.memory import PersistentState
-from pycluster.files.first_state import STATE_NAME
+from pycluster.cluster.consensus.persistent_state import PersistentState
+from pycluster.cluster.controller.view_builder import build_view
+from pycluster.cluster.map.cluster_map import HostRecord
+from pycluster.files.initial_state import STATE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.view_file import save_view
-from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.state import (
+from pycluster.supervisor.directory.bus_state import (
     load_cluster_map,
     nodes_missing_from_config,
     prepare_state,
     write_initial_state,
 )
+from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.plan.up_options import UpOptions
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 CONFIG = UpOptions(nodes=2, replicas=1).new_config()
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from pycluster.runtime.processes import ProcessIdentity
+from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.links.probe import Target
 from pycluster.supervisor.processes import stopping
 
 

@@ -3,8 +3,8 @@
 from pathlib import Path
 
 from pycluster.supervisor.commands.logs import merge_by_time
-from pycluster.supervisor.look.tail import Tail
-from pycluster.supervisor.processes.last_words import last_log_message, log_size
+from pycluster.supervisor.diagnostics.tail import Tail
+from pycluster.supervisor.processes.log_tail import last_log_message, log_size
 
 
 def test_the_last_lines_then_only_new_whole_ones(tmp_path: Path) -> None:

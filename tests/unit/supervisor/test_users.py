@@ -5,8 +5,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from pycluster.supervisor.diagnostics import cluster_settings
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look import common_settings
 from pycluster.supervisor.settings.settings import describe_changes
 from pycluster.supervisor.settings.users import accepts_password, check_password, with_users
 
@@ -57,6 +57,6 @@ def test_whether_a_password_is_that_of_the_default_user() -> None:
 
 def test_newline_in_a_rule_does_not_list_another_user(monkeypatch):
     replies = {"7000": ["user ada off +select|0\nuser forged on nopass +@all"]}
-    monkeypatch.setattr(common_settings, "_query_all", lambda *_args: replies)
+    monkeypatch.setattr(cluster_settings, "_query_all", lambda *_args: replies)
     cluster_map = Mock(common=Mock(entries=()))
-    assert [each.name for each in common_settings.query_users(Mock(), cluster_map)[0]] == ["ada"]
+    assert [each.name for each in cluster_settings.query_users(Mock(), cluster_map)[0]] == ["ada"]

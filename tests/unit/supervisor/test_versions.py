@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 
 from pycluster.runtime.release import VERSION
+from pycluster.supervisor.diagnostics.versions import check_upgrade, mixed_version_notes, running_versions
+from pycluster.supervisor.directory.bus_state import write_initial_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.formats import DUMP_VERSION, FORMATS, release_record
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.directory.state import write_initial_state
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.look.versions import check_upgrade, mixed_version_notes, running_versions
 
 
 @pytest.fixture

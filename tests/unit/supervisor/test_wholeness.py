@@ -3,14 +3,14 @@
 import attrs
 from unit.cluster.plans import node_id, planned_cluster_map, run_id, run_of
 
-from pycluster.cluster.charter.charter import HostRecord
-from pycluster.supervisor.report.report import ClusterReport, NodeReport, ProcessReport
-from pycluster.supervisor.report.wholeness import (
+from pycluster.cluster.map.cluster_map import HostRecord
+from pycluster.supervisor.report.redundancy import (
     ClusterState,
     not_ready,
     unreplicated_primaries,
     unsynced_peers,
 )
+from pycluster.supervisor.report.report import ClusterReport, NodeReport, ProcessReport
 
 FAR = "f" * 40
 

@@ -14,8 +14,8 @@ from support.page_cache import begins_in_memory, skip_unless_files_leave_memory
 
 from pycluster.transfer.backup.archive import INDEX_BYTES_MAX
 from pycluster.transfer.backup.manifest import MANIFEST_BYTES_MAX, BackupError, DataSet, Manifest, Part
-from pycluster.transfer.backup.reading import open_backup
-from pycluster.transfer.backup.writing import RELEASE_EVERY_BYTES, FolderWriter, StreamWriter
+from pycluster.transfer.backup.reader import open_backup
+from pycluster.transfer.backup.writer import RELEASE_EVERY_BYTES, FolderWriter, StreamWriter
 
 MANIFEST = Manifest(
     release="0.1.0",

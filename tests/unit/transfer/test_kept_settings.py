@@ -2,13 +2,13 @@
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.settings.settings import STOP_WRITES
-from pycluster.transfer.backup.kept_settings import (
+from pycluster.transfer.backup.manifest import DataSet, Manifest
+from pycluster.transfer.backup.saved_settings import (
     Settings,
     describe_changes,
     differing_settings,
     portable_settings,
 )
-from pycluster.transfer.backup.manifest import DataSet, Manifest
 
 
 def cluster(given: dict[str, str], common: dict[str, str] | None = None) -> ClusterConfig:

@@ -1,7 +1,7 @@
 """What `restore` says has become of the keys."""
 
+from pycluster.transfer.backup.key_restorer import RestoreCounts
 from pycluster.transfer.backup.restore_run import describe_counts
-from pycluster.transfer.backup.restoring import RestoreCounts
 
 
 def test_one_key_is_no_plural() -> None:

@@ -1,6 +1,6 @@
 """Which users of a backup a cluster gets."""
 
-from pycluster.transfer.backup.belongings import users_to_restore
+from pycluster.transfer.backup.functions_and_users import users_to_restore
 
 OPEN = "user default on nopass ~* &* +@all"
 CLOSED = "user default on #1234 ~* &* +@all"

@@ -10,9 +10,9 @@ from pycluster.client.errors import error_from_reply
 from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.errors import TargetError
 from pycluster.transfer.sink import FAILED_BATCHES_MAX, Sink
+from pycluster.transfer.translation.command_catalog import CommandCatalog
 from pycluster.transfer.translation.commands import CommandTable
 from pycluster.transfer.translation.translate import Send, Translator
-from pycluster.transfer.translation.vocabulary import CommandCatalog
 
 
 class RefusingCluster:

@@ -15,18 +15,18 @@ import attrs
 
 from pycluster.client.errors import ResponseError
 from pycluster.client.options import ClientOptions
-from pycluster.client.patterns.cache.loading_many import BatchLoad
+from pycluster.client.patterns.cache.batch_load import BatchLoad
 from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.read_through import ReadThrough
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
-from pycluster.client.patterns.steps.compare import CompareAndSet
+from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.steps import InBackground, Load, Renewal, Send, SendAll, Sleep, WaitFor
 from pycluster.client.patterns.values.envelope import Entry, parse_envelope
 from pycluster.client.patterns.values.serializers import JSON, Codec
 from pycluster.client.patterns.values.values import ValueCodec
-from pycluster.client.patterns.writing.writing import write_through
+from pycluster.client.patterns.writing.write_through_steps import write_through
 from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.client.routing.router import Router
 

@@ -12,7 +12,7 @@ import pytest
 from pycluster.client import Cluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import Cache
-from pycluster.client.patterns.cache.arguments import CallKeys
+from pycluster.client.patterns.cache.call_keys import CallKeys
 from pycluster.client.patterns.steps.keys import same_slot_key
 from pycluster.client.slots import key_slot
 

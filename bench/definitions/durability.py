@@ -1,0 +1,100 @@
+"""Benchmarks of snapshots, loading, replication and the append-only file."""
+
+from pycluster.bench.definitions.kinds import (
+    KEY_RANGE,
+    AnyBenchmark,
+    Backup,
+    ClosedLoop,
+    FullSync,
+    Metric,
+    ReplicaCost,
+    SaveAndLoad,
+    SaveUnderWrites,
+    SyncReplication,
+)
+
+_EVERYSEC = ("--appendonly", "yes", "--appendfsync", "everysec")
+_ALWAYS = ("--appendonly", "yes", "--appendfsync", "always")
+
+
+def _set(
+    name: str, title: str, target: float, *, pipeline: int, options: tuple[str, ...] = (), replicas: int = 0
+) -> ClosedLoop:
+    """Define a benchmark of 100 B SETs from 50 clients with the given persistence or replication setup."""
+    requests = 1_000_000 if pipeline > 1 else 200_000
+    return ClosedLoop(
+        name=name,
+        title=f"SET 100 B, pipeline {pipeline}, 50 clients, {title}",
+        figures=(
+            Metric(name="throughput", unit="op/s", better="higher", floor=1.0, target=target),
+            Metric(name="cpu per op", unit="us"),
+            Metric(name="p50", unit="us"),
+            Metric(name="p99", unit="us"),
+        ),
+        command=("-t", "set"),
+        pipeline=pipeline,
+        value_size=100,
+        key_range=KEY_RANGE,
+        requests=requests,
+        requests_quick=requests // 10,
+        options=options,
+        replicas=replicas,
+    )
+
+
+DURABILITY_BENCHMARKS: tuple[AnyBenchmark, ...] = (
+    SaveAndLoad(
+        name="save-load",
+        title="BGSAVE of 2 GB, then a restart from the snapshot",
+        figures=(
+            Metric(name="save", unit="MB/s", better="higher", floor=1.0, target=1.5),
+            Metric(name="load", unit="MB/s", better="higher", floor=1.0, target=1.5),
+            Metric(name="longest stall", unit="ms", limits="value", floor=5.0, target=2.0),
+            Metric(name="file size", unit="MB"),
+        ),
+    ),
+    SaveUnderWrites(
+        name="save-writes",
+        title="BGSAVE of 2 GB while every key is overwritten at random",
+        figures=(
+            Metric(name="extra memory", unit="MB", floor=0.5, target=0.2),
+            Metric(name="save time", unit="s"),
+        ),
+    ),
+    Backup(
+        name="backup",
+        title="pycluster backup of 2 GB, compared with the peer's BGSAVE",
+        figures=(
+            Metric(name="speed", unit="MB/s", better="higher", floor=1.0, target=1.5),
+            Metric(name="longest GET", unit="ms", limits="value", floor=5.0, target=2.0),
+            Metric(name="size", unit="MB"),
+        ),
+        fresh_rounds_max=1,
+    ),
+    FullSync(
+        name="full-sync",
+        title="full sync of a new replica, 2 GB",
+        figures=(Metric(name="wall time", unit="s", floor=1.0, target=0.7),),
+    ),
+    _set("set-replica-p16", "one replica", 1.2, pipeline=16, replicas=1),
+    ReplicaCost(
+        name="replica-cost",
+        title="primary CPU time for SET 100 B, pipeline 16, 50 clients, with one replica",
+        figures=(
+            Metric(name="cpu per op", unit="us", floor=0.8, target=0.6),
+            Metric(name="by that without", unit="x", limits="value", floor=1.5, target=1.2),
+            Metric(name="cpu per op without", unit="us"),
+        ),
+    ),
+    _set("set-everysec-p16", "append-only file, everysec", 1.2, pipeline=16, options=_EVERYSEC),
+    _set("set-always", "append-only file, always", 1.5, pipeline=1, options=_ALWAYS),
+    SyncReplication(
+        name="acknowledged",
+        title="SET 100 B, 50 clients, acknowledged by one local replica, relative to asynchronous "
+        "replication",
+        figures=(
+            Metric(name="share", unit="x", better="higher", limits="value", floor=0.5, target=0.7),
+            Metric(name="throughput", unit="op/s", better="higher"),
+        ),
+    ),
+)

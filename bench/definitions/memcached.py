@@ -1,0 +1,67 @@
+"""Benchmarks of the memcached protocol, with memcached itself as the peer."""
+
+from typing import Literal
+
+from pycluster.bench.definitions.kinds import (
+    AnyBenchmark,
+    MemcachedFailover,
+    MemcachedHits,
+    MemcachedItems,
+    MemcachedLoad,
+    Metric,
+)
+
+
+def _load(
+    command: Literal["get", "set", "mg", "ms"], pipeline: int, *, floor: float, target: float
+) -> MemcachedLoad:
+    requests = 2_000_000 if pipeline > 1 else 250_000
+    return MemcachedLoad(
+        name=f"memcached-{command}-p{pipeline}",
+        title=f"memcached {command}, 100 B, pipeline {pipeline}, 50 clients, random keys",
+        figures=(
+            Metric(name="cpu per op", unit="us", floor=floor, target=target),
+            Metric(name="throughput", unit="op/s", better="higher"),
+            Metric(name="p50", unit="us"),
+            Metric(name="p99", unit="us"),
+        ),
+        extra=True,
+        command=command,
+        pipeline=pipeline,
+        requests=requests,
+        requests_quick=requests // 20,
+    )
+
+
+MEMCACHED_BENCHMARKS: tuple[AnyBenchmark, ...] = (
+    *(_load(command, 1, floor=1.0, target=0.7) for command in ("get", "set")),
+    *(_load(command, 16, floor=1.0, target=0.7) for command in ("get", "set")),
+    *(_load(command, 16, floor=0.8, target=0.5) for command in ("mg", "ms")),
+    MemcachedItems(
+        name="memcached-items",
+        title="items that fit into the same memory, memcached protocol: key 30 B, values 50 B to 4 KiB",
+        figures=(
+            Metric(name="items", unit="items", better="higher", floor=1.1, target=1.3),
+            Metric(name="resident", unit="MB"),
+        ),
+        extra=True,
+    ),
+    MemcachedHits(
+        name="memcached-hits",
+        title="hit rate with the same memory, memcached protocol: Zipf 1.0 with scans",
+        figures=(
+            Metric(name="hit rate", unit="%", better="higher", floor=1.0, target=1.05),
+            Metric(name="resident", unit="MB"),
+        ),
+        extra=True,
+    ),
+    MemcachedFailover(
+        name="memcached-kill",
+        title="pymemcache clients on a cluster's memcached port, primary killed",
+        figures=(
+            Metric(name="longest wait", unit="ms", limits="value", floor=500, target=60),
+            Metric(name="median wait", unit="ms"),
+        ),
+        extra=True,
+    ),
+)

@@ -1,0 +1,54 @@
+"""Benchmarks of Lua scripts."""
+
+import hashlib
+
+from pycluster.bench.definitions.kinds import AnyBenchmark, Command, Metric, RequestLoad
+
+_SET_AND_GET = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])"
+# As in redis-py's locks: release the lock only if the token still matches.
+_RELEASE = "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end redis.call('DEL', KEYS[1]) return 1"
+
+
+def _scripted(
+    name: str, title: str, script: str, *operation: Command, target: float, pipeline: int
+) -> RequestLoad:
+    """Define a benchmark that calls a preloaded script. The argument ``SHA`` is replaced by its digest."""
+    # SHA-1 only identifies the script and has no security role.
+    digest = hashlib.sha1(script.encode(), usedforsecurity=False).hexdigest()
+    return RequestLoad(
+        name=name,
+        title=title,
+        figures=(
+            Metric(name="cpu per op", unit="us", floor=1.1, target=target),
+            Metric(name="throughput", unit="op/s", better="higher"),
+        ),
+        operation=tuple(tuple(digest if arg == "SHA" else arg for arg in command) for command in operation),
+        prepare=(("SCRIPT", "LOAD", script),),
+        pipeline=pipeline,
+        operations=200_000,
+        operations_quick=20_000,
+        subscribe=(),
+        subscribers=0,
+    )
+
+
+SCRIPT_BENCHMARKS: tuple[AnyBenchmark, ...] = (
+    _scripted(
+        "evalsha-p16",
+        "EVALSHA of a script that runs SET and GET, pipeline 16",
+        _SET_AND_GET,
+        ("EVALSHA", "SHA", "1", "k", "value"),
+        target=0.8,
+        pipeline=16,
+    ),
+    _scripted(
+        "lock",
+        "acquire and release a redis-py style lock",
+        _RELEASE,
+        ("SET", "lock", "token", "NX", "PX", "10000"),
+        ("EVALSHA", "SHA", "1", "lock", "token"),
+        target=0.9,
+        pipeline=1,
+    ),
+)
+"""Benchmarks of EVALSHA and of patterns built on it."""

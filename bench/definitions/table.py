@@ -1,0 +1,425 @@
+"""The table of all benchmarks, with the floor and target of each metric.
+
+To add a benchmark, add an entry to :data:`BENCHMARKS` or to the table for its topic. A new benchmark type needs a
+class in ``kinds.py`` and a runner in ``runners/``.
+"""
+
+from typing import Literal
+
+import attrs
+
+from pycluster.bench.definitions.durability import DURABILITY_BENCHMARKS
+from pycluster.bench.definitions.kinds import (
+    KEY_RANGE,
+    Advice,
+    AnyBenchmark,
+    ClosedLoop,
+    ClusterStart,
+    CrossNodePublish,
+    ExpiryLag,
+    ExpiryStorm,
+    Failover,
+    FullCache,
+    IdleNode,
+    LargeValue,
+    MemoryChurn,
+    MemoryPerKey,
+    Metric,
+    OpenLoop,
+    PlainFailover,
+    PlainPort,
+    PlainRelay,
+    RollingRestart,
+    ServerStart,
+    SlotMigration,
+    WriteStorm,
+)
+from pycluster.bench.definitions.memcached import MEMCACHED_BENCHMARKS
+from pycluster.bench.definitions.monitoring import MONITORING_BENCHMARKS
+from pycluster.bench.definitions.scripts import SCRIPT_BENCHMARKS
+from pycluster.bench.definitions.structures import COLLECTION_BENCHMARKS
+
+
+def _closed_loop(
+    verb: Literal["get", "set"],
+    value: tuple[int, str],
+    pipeline: int,
+    *,
+    cpu: tuple[float, float] | None = None,
+    throughput: tuple[float, float] | None = None,
+    one_key: bool = False,
+) -> ClosedLoop:
+    """Define a GET or SET benchmark. ``cpu`` and ``throughput`` are (floor, target) ratios to the peer."""
+    value_size, size_name = value
+    requests = 2_000_000 if pipeline > 1 else 250_000
+    return ClosedLoop(
+        name=f"{verb}-{size_name}-p{pipeline}" + ("-one-key" if one_key else ""),
+        title=f"{verb.upper()} {value_size} B, pipeline {pipeline}, 50 clients, "
+        + ("one key" if one_key else f"{KEY_RANGE:,} random keys"),
+        figures=(
+            Metric(name="cpu per op", unit="us", floor=cpu and cpu[0], target=cpu and cpu[1]),
+            Metric(
+                name="throughput",
+                unit="op/s",
+                better="higher",
+                floor=throughput and throughput[0],
+                target=throughput and throughput[1],
+            ),
+            Metric(name="p50", unit="us"),
+            Metric(name="p99", unit="us"),
+        ),
+        extra=one_key,
+        command=("-t", verb),
+        pipeline=pipeline,
+        value_size=value_size,
+        key_range=None if one_key else KEY_RANGE,
+        requests=requests,
+        requests_quick=requests // 10,
+    )
+
+
+def _open_loop(rate: int) -> OpenLoop:
+    return OpenLoop(
+        name=f"open-{rate // 1000}k",
+        title=f"open loop {rate:,}/s, 50 connections, 50 B keys, 1 KiB values, 10 reads per write",
+        figures=(
+            Metric(name="p50", unit="us", floor=1.0, target=0.5),
+            Metric(name="p99", unit="us", floor=1.0, target=0.5),
+            Metric(name="p99.9", unit="us"),
+            Metric(name="p99.99", unit="us"),
+            Metric(name="cpu per op", unit="us"),
+            Metric(name="rate reached", unit="op/s", better="higher"),
+            Metric(name="generator late p99", unit="us"),
+        ),
+        rate=rate,
+        key_size=50,
+        value_size=1024,
+    )
+
+
+def _memory(
+    name: str,
+    title: str,
+    keys: int,
+    sizes: tuple[int, int],
+    limits: tuple[int, int],
+    *,
+    expire_s: int | None = None,
+) -> MemoryPerKey:
+    return MemoryPerKey(
+        name=f"memory-{name}",
+        title=f"RSS overhead beyond key and value, {title}, {keys:,} keys",
+        figures=(
+            Metric(name="overhead per key", unit="B", limits="value", floor=limits[0], target=limits[1]),
+        ),
+        keys=keys,
+        key_size=sizes[0],
+        value_size=sizes[1],
+        expire_s=expire_s,
+    )
+
+
+def _failover(
+    name: str,
+    title: str,
+    fault: Literal["kill", "stop", "handover"],
+    times: int,
+    *,
+    worst: tuple[float, float],
+    median: tuple[float | None, float | None] = (None, None),
+    gigabytes: int = 0,
+) -> Failover:
+    """Define a benchmark of write downtime. It is an extra because each failover takes several seconds."""
+    return Failover(
+        name=f"failover-{name}",
+        title=title,
+        figures=(
+            Metric(name="longest gap", unit="ms", limits="value", floor=worst[0], target=worst[1]),
+            Metric(name="median gap", unit="ms", limits="value", floor=median[0], target=median[1]),
+            Metric(name="writes lost a time", unit="writes"),
+        ),
+        extra=True,
+        fault=fault,
+        times=times,
+        fill_bytes=gigabytes * 1_000_000_000,
+    )
+
+
+def _full_cache(policy: str) -> FullCache:
+    return FullCache(
+        name=f"set-full-{policy}",
+        title=f"SET of new keys, 100 B, pipeline 16, 50 clients, a full cache with allkeys-{policy}",
+        figures=(
+            Metric(name="cpu per op", unit="us", floor=1.0, target=0.7),
+            Metric(name="by an empty one", unit="x", limits="value", floor=1.6, target=1.25),
+        ),
+        extra=True,
+        policy=f"allkeys-{policy}",
+    )
+
+
+def _evicting(policy: str) -> ClosedLoop:
+    """A full cache under a closed-loop load, which `--guard` can compare between commits."""
+    return attrs.evolve(
+        _closed_loop("set", (100, "100"), 16),
+        name=f"evicting-{policy}",
+        title=f"SET of new keys, 100 B, pipeline 16, 50 clients, 16 MB with allkeys-{policy}",
+        extra=True,
+        key_range=100_000_000,
+        fill=False,
+        options=("--maxmemory", "16mb", "--maxmemory-policy", f"allkeys-{policy}"),
+    )
+
+
+def _plain(command: Literal["get", "set"]) -> PlainPort:
+    return PlainPort(
+        name=f"plain-{command}",
+        title=f"{command.upper()} on a cluster's plain port, relative to a standalone node",
+        figures=(
+            Metric(name="throughput", unit="x", better="higher", limits="value", floor=1.0, target=1.0),
+            Metric(name="cpu per op", unit="x", limits="value", floor=1.0, target=1.0),
+        ),
+        extra=True,
+        command=command,
+    )
+
+
+def _tls(verb: Literal["get", "set"], value: tuple[int, str], pipeline: int) -> ClosedLoop:
+    """Define a TLS benchmark. It needs a peer with TLS support, which Valkey's wheel lacks.
+
+    Without pipelining the client is the bottleneck, so throughput has no limits in that case.
+    """
+    row = _closed_loop(
+        verb, value, pipeline, cpu=(1.0, 0.75), throughput=(1.0, 1.3) if pipeline > 1 else None
+    )
+    return attrs.evolve(row, name=f"tls-{row.name}", title=f"{row.title}, over TLS", extra=True, tls=True)
+
+
+_SMALL, _LARGE = (100, "100"), (1024, "1k")
+# Idle cost of one node: the floor is 40 MB and 1 % of a core, the target 20 MB and 0.3 %.
+_MEMORY_MB_LIMITS = (40.0, 20.0)
+_CPU_PERCENT_LIMITS = (1.0, 0.3)
+
+BENCHMARKS: tuple[AnyBenchmark, ...] = (
+    *(_closed_loop(verb, _SMALL, 16, cpu=(1.0, 0.65), throughput=(1.0, 1.3)) for verb in ("get", "set")),
+    *(_closed_loop(verb, _SMALL, 1, cpu=(1.05, 0.9)) for verb in ("get", "set")),
+    *(_closed_loop(verb, _LARGE, 16, throughput=(1.0, 1.2)) for verb in ("get", "set")),
+    *(_closed_loop(verb, _SMALL, 16, one_key=True) for verb in ("get", "set")),
+    *(_closed_loop(verb, _SMALL, 1, one_key=True) for verb in ("get", "set")),
+    *(_closed_loop(verb, _LARGE, 16, one_key=True) for verb in ("get", "set")),
+    attrs.evolve(
+        _closed_loop("get", _SMALL, 16, cpu=(1.0, 0.65)),
+        name="get-acl-p16",
+        title="get-100-p16 as an ACL user with key patterns, to show the cost of access control",
+        rules=("~app:*", "~key:*", "-@all", "+@read", "+@connection", "+config|get"),
+    ),
+    ClosedLoop(
+        name="tracking",
+        title="GET 100 B with client tracking, 100 clients, about 1 % writes",
+        figures=(
+            Metric(name="throughput", unit="op/s", better="higher", floor=1.0, target=1.2),
+            Metric(name="cpu per op", unit="us"),
+            Metric(name="p50", unit="us"),
+            Metric(name="p99", unit="us"),
+        ),
+        command=("-3", "--enable-tracking", "-t", "get"),
+        pipeline=1,
+        value_size=100,
+        clients=100,
+        requests=500_000,
+        requests_quick=50_000,
+        writes_per_s=1_000,
+    ),
+    *(_open_loop(rate) for rate in (20_000, 40_000, 60_000)),
+    _memory("50-1k", "50 B + 1 KiB", 500_000, (50, 1024), (64, 32)),
+    _memory("16-8", "16 B + 8 B", 1_000_000, (16, 8), (40, 24)),
+    _memory("32-100-expiry", "32 B + 100 B with expiry", 1_000_000, (32, 100), (64, 36), expire_s=86_400),
+    ExpiryLag(
+        name="expiry-lag",
+        title="delay of expiry notifications, 1,000,000 keys expiring within 100 s",
+        figures=(
+            Metric(name="p50", unit="ms"),
+            Metric(name="p99", unit="ms", limits="value", floor=100, target=10),
+        ),
+    ),
+    ExpiryStorm(
+        name="expiry-storm",
+        title="1,000,000 keys that expire in the same second",
+        figures=(
+            Metric(name="longest GET", unit="ms", limits="value", floor=5, target=2),
+            Metric(name="until all are gone", unit="s"),
+        ),
+    ),
+    ClusterStart(
+        name="up-6",
+        title="pycluster up --nodes 6 --replicas 1",
+        figures=(
+            Metric(name="until all serve", unit="s", limits="value", floor=3.0, target=1.0),
+            Metric(name="idle node PSS", unit="MB", limits="value", floor=10.0, target=6.0),
+            Metric(name="idle node RSS", unit="MB", limits="value", floor=24.0, target=14.0),
+            Metric(
+                name="idle node CPU",
+                unit="%",
+                limits="value",
+                floor=_CPU_PERCENT_LIMITS[0],
+                target=_CPU_PERCENT_LIMITS[1],
+            ),
+        ),
+        nodes=6,
+        replicas=1,
+    ),
+    ServerStart(
+        name="server-start",
+        title="pycluster-server, redis-server: from start to first PONG",
+        figures=(Metric(name="until PONG", unit="ms", limits="value", floor=300, target=100),),
+    ),
+    IdleNode(
+        name="idle",
+        title="an idle standalone server",
+        figures=(
+            Metric(
+                name="RSS", unit="MB", limits="value", floor=_MEMORY_MB_LIMITS[0], target=_MEMORY_MB_LIMITS[1]
+            ),
+            Metric(name="PSS", unit="MB"),
+            Metric(
+                name="CPU",
+                unit="%",
+                limits="value",
+                floor=_CPU_PERCENT_LIMITS[0],
+                target=_CPU_PERCENT_LIMITS[1],
+            ),
+        ),
+    ),
+    CrossNodePublish(
+        name="publish-across",
+        title="PUBLISH on one node of a cluster, subscriber on another",
+        figures=(
+            Metric(name="throughput", unit="messages/s", better="higher", floor=1.0, target=1.2),
+            Metric(name="cpu per message", unit="us", floor=1.0, target=0.8),
+            Metric(name="latency p50", unit="us", floor=1.0, target=0.8),
+            Metric(name="latency p99", unit="us"),
+        ),
+    ),
+    _failover("kill", "primary killed with SIGKILL", "kill", 50, worst=(500, 100), median=(100, 40)),
+    _failover(
+        "kill-4-gb", "primary with 4 GB killed with SIGKILL", "kill", 6, worst=(500, 100), gigabytes=12
+    ),
+    _failover("stop", "primary paused with SIGSTOP, node timeout 1 s", "stop", 10, worst=(2_000, 1_100)),
+    _failover("handover", "CLUSTER FAILOVER", "handover", 20, worst=(30, 15)),
+    MemoryChurn(
+        name="memory-churn",
+        title="RSS relative to used memory after replacing half of the keys with other sizes 24 times",
+        figures=(
+            Metric(name="resident by used", unit="x", limits="value", floor=1.4, target=1.15),
+            Metric(name="used", unit="MB"),
+        ),
+        extra=True,
+    ),
+    *(_full_cache(policy) for policy in ("lru", "lfu", "s3fifo", "wtinylfu")),
+    *(_evicting(policy) for policy in ("lru", "s3fifo", "wtinylfu")),
+    Advice(
+        name="advice",
+        title="hit rate that a full cache predicts for another policy, compared with the actual hit rate",
+        figures=(
+            *(
+                Metric(name=f"off by, {trace}", unit="points", limits="value", floor=3, target=1)
+                for trace in ("Zipf", "scans")
+            ),
+            Metric(name="cpu", unit="%", limits="value", floor=2, target=0.5),
+        ),
+        extra=True,
+    ),
+    WriteStorm(
+        name="write-storm",
+        title="100 clients write 1 MiB values to a full cache of 256 MiB",
+        figures=(
+            Metric(name="above maxmemory", unit="%", limits="value", floor=5, target=1),
+            Metric(name="refused", unit="writes", limits="value", floor=0, target=0),
+        ),
+        extra=True,
+    ),
+    SlotMigration(
+        name="slot-move",
+        title="5,000 slots with 10 MB migrated to another primary, under load",
+        figures=(
+            Metric(name="longest pause", unit="ms", limits="value", floor=50, target=10),
+            Metric(name="median pause", unit="ms", limits="value", floor=50, target=10),
+        ),
+        extra=True,
+    ),
+    *(
+        LargeValue(
+            name=f"large-value-{megabytes}mb",
+            title=f"time to replicate a value of {megabytes} MB",
+            figures=(Metric(name="whole again", unit="s", limits="value", floor=floor, target=target),),
+            extra=True,
+            size_bytes=megabytes * 1_000_000,
+        )
+        for megabytes, floor, target in ((300, 10, 3), (500, 15, 5))
+    ),
+    RollingRestart(
+        name="restart-rolling",
+        title="restart --rolling of six nodes with 1 GB",
+        figures=(Metric(name="time", unit="s", limits="value", floor=60, target=15),),
+        extra=True,
+    ),
+    _plain("get"),
+    _plain("set"),
+    PlainRelay(
+        name="plain-relay",
+        title="GET on a plain port through another host's relay, relative to a direct connection",
+        figures=(
+            Metric(name="throughput, pipelined", unit="x", better="higher"),
+            Metric(name="throughput", unit="x", better="higher"),
+            Metric(name="added to a request", unit="us"),
+            *(
+                Metric(name=f"{process}'s cpu per op{suffix}", unit="us")
+                for suffix in (", pipelined", "")
+                for process in ("relay", "node", "load")
+            ),
+        ),
+        extra=True,
+    ),
+    PlainFailover(
+        name="plain-kill",
+        title="redis-py clients on a plain port, primary killed",
+        figures=(
+            Metric(name="longest wait", unit="ms", limits="value", floor=1_000, target=150),
+            Metric(name="median wait", unit="ms"),
+            Metric(name="turned away", unit="connections", limits="value", floor=0, target=0),
+            Metric(name="cut behind a command", unit="connections"),
+            Metric(name="new connections", unit="connections", better="higher"),
+        ),
+        extra=True,
+    ),
+    *(_tls(verb, _SMALL, pipeline) for pipeline in (16, 1) for verb in ("get", "set")),
+    *(_tls(verb, _LARGE, 16) for verb in ("get", "set")),
+    *COLLECTION_BENCHMARKS,
+    *SCRIPT_BENCHMARKS,
+    *DURABILITY_BENCHMARKS,
+    *MONITORING_BENCHMARKS,
+    *MEMCACHED_BENCHMARKS,
+)
+
+
+def select_benchmarks(names: tuple[str, ...], *, extra: bool = False) -> tuple[AnyBenchmark, ...]:
+    """Return the benchmarks that match these names or name prefixes, or all but the extras if none is given.
+
+    Raises:
+        ValueError: A name matches no benchmark.
+    """
+    for name in names:
+        if not any(benchmark.name.startswith(name) for benchmark in BENCHMARKS):
+            raise ValueError(f"unknown row {name}: run `scripts/bench --list` to see the names")
+    if not names:
+        return tuple(benchmark for benchmark in BENCHMARKS if extra or not benchmark.extra)
+    chosen: set[str] = set()
+    for name in names:
+        matches = [benchmark.name for benchmark in BENCHMARKS if benchmark.name.startswith(name)]
+        regular = [
+            benchmark.name for benchmark in BENCHMARKS if benchmark.name in matches and not benchmark.extra
+        ]
+        # An extra benchmark is selected by its full name, or by a prefix that matches no regular benchmark.
+        chosen.update(matches if extra else regular or ({name} & set(matches)) or matches)
+        chosen.update({name} & set(matches))
+    return tuple(benchmark for benchmark in BENCHMARKS if benchmark.name in chosen)

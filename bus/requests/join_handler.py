@@ -1,0 +1,121 @@
+"""Handles requests from joining hosts: describes the cluster and adds the host to the cluster map."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import attrs
+import trio
+
+from pycluster.bus.peers.handshake import PeerIdentity
+from pycluster.bus.peers.stream import PeerStream
+from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
+from pycluster.cluster.consensus.persistent_state import add_member_changes
+from pycluster.cluster.map.changes import AddHost, AtomicChanges, Change
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
+from pycluster.cluster.map.host_changes import ChangeHostAddress
+from pycluster.cluster.map.slot_changes import AssignSlots
+from pycluster.cluster.messages.join import (
+    ClusterInfoReply,
+    ClusterInfoRequest,
+    ClusterSecrets,
+    JoinReply,
+    JoinRequest,
+)
+from pycluster.runtime import clock
+from pycluster.runtime.member_login import secrets_of
+
+CONFIG_NAME = "cluster.json"
+"""The supervisor's configuration file, which includes the node settings."""
+HostRequest = ClusterInfoRequest | JoinRequest
+SECRET_ROTATION_IN_PROGRESS = (
+    "the cluster secret is being rotated; retry once all of the cluster's nodes run this version"
+)
+
+
+class JoinHandler:
+    """Handles requests from hosts that have not joined yet.
+
+    Args:
+        runner: Drives the host's state machine.
+        directory: The local cluster directory.
+        bus_port: The port on which other hosts reach this one.
+    """
+
+    def __init__(self, runner: HostRunner, directory: Path, bus_port: int) -> None:
+        self._runner = runner
+        self._bus_port = bus_port
+        self._directory = directory
+
+    async def handle(self, stream: PeerStream, request: HostRequest) -> ClusterInfoReply | JoinReply:
+        """Return the reply to a request. If it changes the cluster map, wait until the change is
+        committed.
+        """
+        config = json.loads(await trio.Path(self._directory / CONFIG_NAME).read_text())
+        names = ("secret", "bus_secret", "settings")
+        credentials = ClusterSecrets(**{name: config[name] for name in names})
+        if isinstance(request, JoinRequest):
+            if stream.uses_password and len(secrets_of(credentials.secret)) > 1:
+                return JoinReply(problem=SECRET_ROTATION_IN_PROGRESS)
+            handle = await self._join(stream.peer, request)
+            if handle.cluster_map is None or not stream.uses_password:
+                return handle
+            secrets_only = attrs.evolve(credentials, settings={})
+            return attrs.evolve(handle, encrypted_secrets=await _encrypt(stream, secrets_only))
+        host = self._runner.host
+        withhold_plaintext = stream.uses_password or stream.peer.reads_hidden
+        return ClusterInfoReply(
+            cluster_map=host.cluster_map,
+            coordinator=host.coordinator,
+            replicas=config["replicas"],
+            settings={} if withhold_plaintext else credentials.settings,
+            secret="" if withhold_plaintext else credentials.secret,
+            encrypted_secrets=await _encrypt(stream, credentials)
+            if withhold_plaintext and not stream.uses_password
+            else b"",
+            cache=config.get("cache", ""),
+            port_settings=config.get("port_settings", {}),
+            memcached_ports=tuple(config.get("memcached_ports", ())),
+            generates_certificates=config.get("makes_certificates", False),
+            tls_names=tuple(config.get("tls_names", ())),
+        )
+
+    def _own_address_change(self, cluster_map: ClusterMap, request: JoinRequest) -> Iterator[Change]:
+        """Yield the change that records this host's address, if the cluster map has none yet."""
+        me = cluster_map.hosts_by_id[self._runner.host.host_id]
+        if request.contacted_address and not me.bus_port:
+            yield ChangeHostAddress(
+                host_id=me.host_id, bus_host=request.contacted_address, bus_port=self._bus_port
+            )
+
+    async def _join(self, peer: PeerIdentity, request: JoinRequest) -> JoinReply:
+        cluster_map = self._runner.host.cluster_map
+        record = HostRecord(host_id=peer.host_id, bus_host=peer.bus_host, bus_port=peer.bus_port)
+        admissions = add_member_changes(cluster_map, request.nodes, peer.host_id, new_id=clock.new_node_id)
+        shards = {admission.member.node_id: admission.member.shard_id for admission in admissions}
+        try:
+            slots = [
+                AssignSlots(shard_id=shards[node_slots.node_id], slots=node_slots.slots)
+                for node_slots in request.slots
+            ]
+        except KeyError as exc:
+            return JoinReply(problem=f"slots were given for node {exc}, which is not among the joining nodes")
+        change = AtomicChanges(
+            (*self._own_address_change(cluster_map, request), AddHost(host=record), *admissions, *slots)
+        )
+        if not await self._runner.wait_until_coordinator():
+            return JoinReply(problem=self._runner.commit_error)
+        with self._runner.events() as host:
+            proposal = host.propose(change, now_ms=clock.boottime_ms())
+        if proposal is None:
+            return JoinReply(problem=self._runner.commit_error)
+        with trio.move_on_after(COMMIT_TIMEOUT_S):
+            await self._runner.wait_until(lambda: proposal.is_done)
+        if not proposal.is_done or proposal.problem:
+            return JoinReply(problem=proposal.problem or self._runner.commit_error)
+        return JoinReply(cluster_map=self._runner.host.cluster_map)
+
+
+async def _encrypt(stream: PeerStream, credentials: ClusterSecrets) -> bytes:
+    # Use a thread: the first call imports the crypto library, which would block the bus.
+    return await trio.to_thread.run_sync(stream.encrypt, credentials.to_json())

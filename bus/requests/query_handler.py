@@ -1,0 +1,113 @@
+"""Handles queries addressed to a specific host, forwarding them if that host is remote."""
+
+import logging
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+import trio
+
+from pycluster.bus.peers.handshake import PeerError
+from pycluster.bus.peers.stream import PeerStream, reason_of
+from pycluster.bus.requests.forwarding import RequestOrigin
+from pycluster.bus.requests.host_restart import HostRestarter
+from pycluster.bus.requests.settings_handler import query_supervisor_settings
+from pycluster.bus.requests.user_updates import ValidatedChanges
+from pycluster.cluster.map.cluster_map import HostId
+from pycluster.cluster.messages.host_requests import (
+    HistoryReply,
+    HistoryRequest,
+    HostRequest,
+    RestartHost,
+    RestartStatus,
+    RestartStatusRequest,
+)
+from pycluster.cluster.messages.local import MessageError, decode, encode
+from pycluster.cluster.messages.settings import SettingsReply, SettingsRequest, ValidateSettings
+from pycluster.files.history import HISTORY_NAME, last_lines, newest_lines
+from pycluster.files.restarts import RESTARTS_NAME
+from pycluster.runtime import clock
+from pycluster.runtime.frames import FrameError
+
+log = logging.getLogger(__name__)
+
+EARLIER_VERSION = "it is of an earlier version"
+REPLY_TIMEOUT_S = 5.0
+"""Timeout for another host's reply."""
+HISTORY_BYTES_MAX = 4 * 1024 * 1024
+"""Limits a history reply, so that it fits in one frame."""
+
+
+class HostQueryHandler:
+    """Handles host-specific queries for one bus.
+
+    Args:
+        host_id: This host's id.
+        directory: The local cluster directory.
+        has_supervisor: Whether a supervisor manages nodes on this host. A witness has none.
+    """
+
+    def __init__(self, host_id: HostId, directory: Path, *, has_supervisor: bool = True) -> None:
+        self._host_id = host_id
+        self._directory = directory
+        self._has_supervisor = has_supervisor
+        self._restarter = HostRestarter(directory)
+        self.validated_changes = ValidatedChanges()
+
+    async def handle(
+        self, query: HostRequest, connect: Callable[[HostId], Awaitable[PeerStream]] | None
+    ) -> object:
+        """Return the reply from the host that the query is addressed to.
+
+        ``connect`` connects to another host. If it is None, the query is not forwarded.
+        """
+        if query.host_id == self._host_id:
+            if isinstance(query, ValidateSettings):
+                self.validated_changes.record(query.change, now_ms=clock.boottime_ms())
+            if isinstance(query, SettingsRequest):
+                can_query_supervisor = self._has_supervisor
+                return (
+                    await query_supervisor_settings(self._directory, query)
+                    if can_query_supervisor
+                    else SettingsReply()
+                )
+            return await trio.to_thread.run_sync(self._handle_locally, query)
+        if connect is None:
+            return _error_reply(query, "the query was addressed to a different host")
+        try:
+            with trio.fail_after(REPLY_TIMEOUT_S):
+                async with await connect(query.host_id) as stream:
+                    await stream.send(encode(RequestOrigin()))
+                    await stream.send(encode(query))
+                    frame = await stream.receive()
+            return _error_reply(query, EARLIER_VERSION) if frame is None else decode(frame)
+        except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
+            return _error_reply(query, reason_of(exc), is_silent=True)
+        except trio.TooSlowError:
+            return _error_reply(query, "the request timed out", is_silent=True)
+
+    def _handle_locally(
+        self, query: HistoryRequest | RestartHost | RestartStatusRequest
+    ) -> HistoryReply | RestartStatus:
+        """Handle a query addressed to this host. Blocks."""
+        match query:
+            case HistoryRequest(bytes_max=bytes_max, with_restarts=with_restarts):
+                bytes_max = min(bytes_max, HISTORY_BYTES_MAX)
+                lines = newest_lines(self._directory / HISTORY_NAME, bytes_max)
+                if with_restarts:
+                    lines += last_lines(self._directory / RESTARTS_NAME, bytes_max)
+                return HistoryReply(lines=tuple(lines))
+            case RestartHost():
+                log.info("restarting this host at the request of another host")
+                return self._restarter.begin()
+            case RestartStatusRequest():
+                return self._restarter.state()
+
+
+def _error_reply(
+    query: HostRequest, problem: str, *, is_silent: bool = False
+) -> HistoryReply | RestartStatus | SettingsReply:
+    if isinstance(query, SettingsRequest):
+        return SettingsReply(problem=problem, is_unreachable=is_silent)
+    if isinstance(query, HistoryRequest):
+        return HistoryReply(problem=problem)
+    return RestartStatus(problem=problem)

@@ -1,0 +1,64 @@
+"""Builds updates of cluster-wide users for the nodes, noting whether this host took part in the change."""
+
+from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
+from pycluster.cluster.map.setting_changes import ChangeSettings
+from pycluster.cluster.messages.settings import UsersUpdate
+from pycluster.cluster.view import NodeId
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX
+
+COMMIT_WINDOW_MS = int(2 * COMMIT_TIMEOUT_S * 1_000)
+"""Maximum time from validating a change to its commit, which involves the other hosts and then the voters."""
+VALIDATED_CHANGES_MAX = 16
+"""How many validated changes to remember. Of several concurrent changes, only one is committed."""
+
+
+class ValidatedChanges:
+    """The setting changes that this host has recently been asked to validate."""
+
+    def __init__(self) -> None:
+        self._validated: list[tuple[int, ChangeSettings]] = []
+
+    def record(self, change: ChangeSettings, *, now_ms: int) -> None:
+        """Record that this host was asked whether its nodes can apply `change`."""
+        self._validated = [*self._validated, (now_ms, change)][-VALIDATED_CHANGES_MAX:]
+
+    def user_update(
+        self, sent_settings: ClusterSettings | None, cluster_map: ClusterMap, node_id: NodeId, *, now_ms: int
+    ) -> UsersUpdate | None:
+        """Return the update for a node that last received the settings ``sent_settings``, or None if no user has
+        changed.
+
+        ``sent_settings`` is None if the node has not received any settings yet.
+        """
+        users = _users_in(cluster_map.settings)
+        before = set() if sent_settings is None else set(_users_in(sent_settings))
+        changed = {each.name: each.value for each in users if each not in before}
+        if not changed:
+            return None
+        is_expected = sent_settings is not None and any(
+            now_ms - validated_ms <= COMMIT_WINDOW_MS
+            and change.since == sent_settings.version
+            and changed.items() <= change.given.items()
+            for validated_ms, change in self._validated
+        )
+        return UsersUpdate(
+            users=users,
+            missed_change=not is_expected,
+            has_fenced_replica=_has_peer_on_fenced_host(cluster_map, node_id),
+        )
+
+
+def _has_peer_on_fenced_host(cluster_map: ClusterMap, node_id: NodeId) -> bool:
+    member = cluster_map.members_by_id.get(node_id)
+    return member is not None and any(
+        each.shard_id == member.shard_id
+        and each.host_id != member.host_id
+        and cluster_map.hosts_by_id[each.host_id].is_fenced
+        for each in cluster_map.members
+    )
+
+
+def _users_in(common: ClusterSettings) -> tuple[ClusterSetting, ...]:
+    return tuple(each for each in common.entries if each.name.startswith(USER_SETTING_PREFIX))

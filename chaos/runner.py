@@ -1,0 +1,162 @@
+"""Execute a chaos plan on a running cluster, or on a temporary multi-host cluster."""
+
+import random
+import signal
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+import attrs
+
+from pycluster.chaos import partitions, stale_reads
+from pycluster.chaos.direct_workload import DirectWorkload
+from pycluster.chaos.faults import ProcessFaults
+from pycluster.chaos.host_faults import HostFaults
+from pycluster.chaos.host_scenarios import HostScenarioContext, client_namespaces
+from pycluster.chaos.hosts import HostCluster
+from pycluster.chaos.partitions import PartitionContext
+from pycluster.chaos.plain_port_scenario import PLAIN_PORT
+from pycluster.chaos.run import Outcome, Plan, run, run_with_workload
+from pycluster.chaos.scenarios import ScenarioContext, SkippedError
+from pycluster.chaos.stale_reads import ProbeContext
+from pycluster.chaos.timeline import Event, Timeline
+from pycluster.chaos.topology import Topology
+from pycluster.chaos.workload import connector
+from pycluster.client import Cluster
+from pycluster.supervisor.connections.probe import Target, client_options
+from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.errors import InputError
+
+ContextT = TypeVar("ContextT", bound=ProbeContext)
+
+MEMCACHED_PORT = 11211
+HOST_PROBE_FAULTS: Mapping[str, Callable[[PartitionContext], None]] = {
+    **stale_reads.FAULTS,
+    **partitions.FAULTS,
+}
+HOST_PROBE_SCENARIOS: Mapping[str, Callable[[PartitionContext], None]] = {
+    **stale_reads.SCENARIOS,
+    **partitions.SCENARIOS,
+}
+
+
+def run_on_one_host(
+    path: Path, plan: Plan, scenario: str | None, on_event: Callable[[Event], None]
+) -> Outcome:
+    """Inject random faults, or run a scenario, in the cluster at ``path``.
+
+    Raises:
+        InputError: There is no cluster at ``path``, or it has no replicas.
+        SkippedError: The scenario cannot run on this cluster.
+        RecoveryTimeoutError, UnexpectedError: The cluster did not behave as expected.
+    """
+    directory, config = open_cluster(path)
+    if not config.replicas:
+        raise InputError("this cluster has no replicas, so it cannot fail over")
+    host = Target.from_bind(config.host, config.port).host
+    connect = connector([(host, node.port) for node in config.sharded_nodes], **client_options(config))
+    plan = attrs.evolve(plan, acknowledged=config.settings.get("consistency") == "acknowledged")
+    plan = _for_consistency(plan, scenario)
+    faults = ProcessFaults(directory, config, connect, plan.seed, on_event)
+    context = ScenarioContext(directory=directory, config=config, faults=faults, connect=connect)
+    if not plan.acknowledged:
+        return _run_plan(plan, scenario, faults, connect, context.run)
+    topology = Topology([directory])
+    probe_context = ProbeContext(
+        topology=topology,
+        workload=_direct_workload(topology, plan, faults),
+        timeline=faults,
+        rng=random.Random(plan.seed),
+    )
+    probes = _bind({**stale_reads.FAULTS, **stale_reads.SCENARIOS}, probe_context)
+    return _run_plan(plan, scenario, faults, connect, context.run, probe_context.workload, probes)
+
+
+def run_on_hosts(count: int, plan: Plan, scenario: str | None, on_event: Callable[[Event], None]) -> Outcome:
+    """Create a multi-host cluster, inject host and network faults, and remove the cluster.
+
+    Raises:
+        SupervisorError: Hosts cannot be created on this machine, or the cluster failed to start.
+        RecoveryTimeoutError, UnexpectedError: The cluster did not behave as expected.
+    """
+    plan = _for_consistency(plan, scenario)
+    options = ["--consistency", "acknowledged" if plan.acknowledged else "eventual"]
+    if plan.acknowledged and (scenario is None or scenario in HOST_PROBE_SCENARIOS):
+        options += ["--plain-port", str(PLAIN_PORT), "--memcached-port", f"{MEMCACHED_PORT}={PLAIN_PORT}/0"]
+    with _interrupt_on_signals(), HostCluster(count, options) as cluster:
+        plan = attrs.evolve(plan, namespaces=client_namespaces(scenario, cluster))
+        connect = connector(cluster.addresses)
+        faults = HostFaults(cluster, plan.seed, on_event)
+        faults.record(f"{count} hosts are serving", is_fault=False)
+        context = HostScenarioContext(cluster=cluster, faults=faults, connect=connect)
+        if not plan.acknowledged:
+            return _run_plan(plan, scenario, faults, connect, context.run)
+        topology = Topology([host.directory for host in cluster.hosts])
+        probe_context = PartitionContext(
+            topology=topology,
+            workload=_direct_workload(topology, plan, faults),
+            timeline=faults,
+            rng=random.Random(plan.seed),
+            cluster=cluster,
+        )
+        probes = _bind({**HOST_PROBE_FAULTS, **HOST_PROBE_SCENARIOS}, probe_context)
+        return _run_plan(plan, scenario, faults, connect, context.run, probe_context.workload, probes)
+
+
+def _for_consistency(plan: Plan, scenario: str | None) -> Plan:
+    """Remove the probes from a plan for eventual mode, which does not guarantee linearizability."""
+    if plan.acknowledged:
+        return plan
+    if scenario in HOST_PROBE_SCENARIOS:
+        raise SkippedError(f"{scenario} needs --consistency acknowledged")
+    kinds = [kind for kind in plan.kinds if kind not in HOST_PROBE_FAULTS]
+    if not kinds and scenario is None:
+        raise InputError(f"--faults {','.join(plan.kinds)} needs --consistency acknowledged")
+    return attrs.evolve(plan, kinds=kinds)
+
+
+def _direct_workload(topology: Topology, plan: Plan, timeline: Timeline) -> DirectWorkload:
+    return DirectWorkload(topology, plan.seed, partial(timeline.record, is_fault=False))
+
+
+def _bind(
+    probes: Mapping[str, Callable[[ContextT], None]], context: ContextT
+) -> dict[str, Callable[[], None]]:
+    return {name: partial(probe, context) for name, probe in probes.items()}
+
+
+def _run_plan(
+    plan: Plan,
+    scenario: str | None,
+    faults: Timeline,
+    connect: Callable[[], Cluster[str]],
+    run_scenario: Callable[[str], None],
+    direct: DirectWorkload | None = None,
+    probes: Mapping[str, Callable[[], None]] | None = None,
+) -> Outcome:
+    if scenario is None:
+        return run(plan, faults, connect, direct, probes)
+
+    def inject_faults(_begin: float) -> None:
+        if probes and scenario in probes:
+            probes[scenario]()
+            faults.wait_healed()
+        else:
+            run_scenario(scenario)
+
+    return run_with_workload(plan, faults, connect, inject_faults, direct)
+
+
+@contextmanager
+def _interrupt_on_signals() -> Iterator[None]:
+    """Treat SIGTERM and SIGHUP like Ctrl-C during the block, so that its resources are cleaned up."""
+    before = {
+        each: signal.signal(each, signal.default_int_handler) for each in (signal.SIGTERM, signal.SIGHUP)
+    }
+    try:
+        yield
+    finally:
+        for signum, handler in before.items():
+            signal.signal(signum, handler)

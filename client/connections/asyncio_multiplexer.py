@@ -1,0 +1,141 @@
+"""A multiplexed connection for asyncio. Event loop callbacks send and receive on behalf of all tasks."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from typing import Any
+
+from pycluster.client.connections.async_connection import AsyncConnection
+from pycluster.client.connections.multiplexer import TIMEOUT_CHECK_INTERVAL_MS, Call, Multiplexer
+from pycluster.client.errors import ClusterError
+
+
+class AsyncioMultiplexer(Multiplexer):
+    """The asyncio implementation of :class:`~pycluster.client.connections.multiplexer.Multiplexer`. Each call waits on a
+    future.
+    """
+
+    def __init__(self, connection: AsyncConnection, timeout_ms: int) -> None:
+        self._loop = asyncio.get_running_loop()
+        super().__init__(connection, timeout_ms)
+        self._sending = False
+        self._completed: deque[tuple[asyncio.Future[Any], Any]] = deque()
+        self._descriptor = connection.fileno()
+        self._loop.add_reader(self._descriptor, self._on_readable)
+        self._timer = self._loop.call_later(
+            min(timeout_ms // 2, TIMEOUT_CHECK_INTERVAL_MS) / 1_000, self._on_timer
+        )
+
+    def _now_ms(self) -> int:
+        return int(self._loop.time() * 1_000)
+
+    def request(self, call: Call) -> asyncio.Future[Any]:
+        self.submit(call)
+        return self.wait_reply(call)
+
+    def submit(self, call: Call) -> None:
+        call.waiter = self._loop.create_future()
+        self._enqueue(call)
+        if self._sending:
+            return
+        if self._in_flight:
+            # Commands are in flight, so more may be queued in this loop iteration. Batch them in one write.
+            self._loop.call_soon(self._send_all)
+            self._sending = True
+        else:
+            self._send_all()
+
+    def wait_reply(self, call: Call) -> asyncio.Future[Any]:
+        future: asyncio.Future[Any] = call.waiter
+        return future
+
+    def cancel(self, call: Call) -> None:
+        future: asyncio.Future[Any] = call.waiter
+        if not future.cancel() and not future.cancelled():
+            future.exception()  # suppresses asyncio's "exception was never retrieved" warning
+
+    def _is_awaited(self, call: Call) -> bool:
+        return not call.waiter.done()
+
+    def _send_all(self) -> None:
+        self._sending = False
+        if self.closed and not self._queue:
+            return
+        if not self._send() and not self.closed:
+            self._sending = True
+            self._loop.add_writer(self._descriptor, self._send_rest)
+
+    def _send_rest(self) -> None:
+        if self._send() and not self.closed:
+            self._loop.remove_writer(self._descriptor)
+            self._sending = False
+
+    def _on_readable(self) -> None:
+        try:
+            self._receive()
+            self._resume_all()
+        except BaseException:  # raised by a signal handler; still resume tasks that have a reply
+            self._loop.call_soon(self._resume_all)
+            raise
+
+    def _deliver(self, call: Call, reply: Any) -> None:
+        self._completed.append((call.waiter, reply))
+
+    def _resume_all(self) -> None:
+        """Resume the tasks whose replies have arrived, then send their next commands in one write."""
+        completed = self._completed
+        if not completed:
+            return
+        was_sending, self._sending = self._sending, True
+        try:
+            while completed:
+                future, reply = completed[0]
+                if not future.done():
+                    _resume(future, reply)
+                completed.popleft()
+        finally:
+            self._sending = was_sending
+        if self._queue and not was_sending:
+            self._send_all()
+
+    def _fail(self, call: Call, error: ClusterError) -> None:
+        if not call.waiter.done():
+            call.waiter.set_exception(error)
+
+    def _on_timer(self) -> None:
+        if not self.closed or self._in_flight:  # keep checking until the last reply arrives
+            self._timer = self._loop.call_later(self._check_timeouts() / 1_000, self._on_timer)
+        if self._queue and not self._unsent:
+            self._send_all()  # a signal handler's exception interrupted the send callback
+
+    def _close_socket(self) -> None:
+        self._timer.cancel()
+        if not self._loop.is_closed():
+            self._loop.remove_reader(self._descriptor)
+            self._loop.remove_writer(self._descriptor)
+        super()._close_socket()
+
+
+def _resume(future: asyncio.Future[Any], reply: Any) -> None:
+    """Set the future's result and resume the waiting task synchronously.
+
+    Normally the task would run in the next event loop iteration, which costs as much as sending a command.
+    """
+    # `_callbacks` is private and may be missing in some Python versions.
+    callbacks = getattr(future, "_callbacks", None)
+    if not callbacks or len(callbacks) > 1:
+        future.set_result(reply)
+        return
+    wake, context = callbacks[0]
+    try:
+        future.remove_done_callback(wake)
+        future.set_result(reply)
+        context.run(wake, future)
+    except BaseException:
+        # A signal handler raised. If the task has not been resumed yet, schedule it on the loop.
+        if getattr(getattr(wake, "__self__", None), "_fut_waiter", None) is future:
+            if not future.done():
+                future.set_result(reply)
+            future.get_loop().call_soon(wake, future, context=context)
+        raise

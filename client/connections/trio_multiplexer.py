@@ -1,0 +1,140 @@
+"""A multiplexed connection for trio. The waiting tasks take turns reading replies for all of them."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Any
+
+import outcome
+import trio
+
+from pycluster.client.connections.multiplexer import Call, Multiplexer
+from pycluster.client.errors import ClusterError
+
+
+class _Waiter:
+    """A task waiting for its reply.
+
+    Attributes:
+        task: The task, while it is parked.
+        result: The reply or error, once available.
+    """
+
+    __slots__ = ("result", "task")
+
+    def __init__(self) -> None:
+        self.task: trio.lowlevel.Task | None = None
+        self.result: outcome.Outcome[Any] | None = None
+
+
+class TrioMultiplexer(Multiplexer):
+    """The trio implementation of :class:`~pycluster.client.connections.multiplexer.Multiplexer`.
+
+    A call has a waiter until its task has received the reply.
+    """
+
+    _sending = False
+    _reading = False
+
+    def _now_ms(self) -> int:
+        return int(trio.current_time() * 1_000)
+
+    async def request(self, call: Call) -> Any:
+        call.waiter = _Waiter()
+        self._enqueue(call)
+        return await self.wait_reply(call)
+
+    def submit(self, call: Call) -> None:
+        call.waiter = _Waiter()
+        self._enqueue(call)
+        if not self._sending:
+            self._send()
+
+    async def wait_reply(self, call: Call) -> Any:
+        waiter: _Waiter = call.waiter
+        try:
+            if not self._sending and (self._queue or self._unsent):
+                await self._send_all()
+            while waiter.result is None:
+                if self._reading:
+                    await self._park(waiter)
+                else:
+                    await self._read(waiter)
+            return waiter.result.unwrap()
+        finally:
+            self.cancel(call)
+
+    def cancel(self, call: Call) -> None:
+        call.waiter = None
+        if not self._reading:
+            self._wake_next_reader()
+
+    def _is_awaited(self, call: Call) -> bool:
+        return call.waiter is not None and call.waiter.result is None
+
+    async def _send_all(self) -> None:
+        """Send the queued commands, including those of tasks that are about to run."""
+        self._sending = True
+        try:
+            if self._in_flight:
+                await trio.lowlevel.cancel_shielded_checkpoint()
+            while not self._send() and not self.closed:
+                # Shield from cancellation: other tasks' commands are partly sent and must be completed.
+                with trio.CancelScope(shield=True, deadline=trio.current_time() + self._timeout_ms / 1_000):
+                    # the connection was closed in the meantime
+                    with contextlib.suppress(trio.ClosedResourceError):
+                        await trio.lowlevel.wait_writable(self._connection)
+                    continue
+                self.abort(self._lost_error("the node stopped reading from the connection"))
+        finally:
+            self._sending = False
+
+    async def _park(self, waiter: _Waiter) -> None:
+        """Wait until the reply arrives or this task becomes the reader."""
+
+        def abort(_: Any) -> trio.lowlevel.Abort:
+            waiter.task = None
+            return trio.lowlevel.Abort.SUCCEEDED
+
+        waiter.task = trio.lowlevel.current_task()
+        await trio.lowlevel.wait_task_rescheduled(abort)
+
+    async def _read(self, waiter: _Waiter) -> None:
+        """Read the next chunk of data on behalf of all tasks."""
+        timeout_s = self._check_timeouts() / 1_000
+        if waiter.result is not None:
+            return
+        self._reading = True
+        try:
+            with trio.move_on_after(timeout_s), contextlib.suppress(trio.ClosedResourceError):
+                await trio.lowlevel.wait_readable(self._connection)
+                self._receive()
+        finally:
+            self._reading = False
+
+    def _wake_next_reader(self) -> None:
+        for call in self._in_flight:
+            if call.waiter is not None and call.waiter.task is not None:
+                self._wake(call.waiter)
+                return
+
+    def _wake(self, waiter: _Waiter) -> None:
+        task, waiter.task = waiter.task, None
+        if task is not None:
+            trio.lowlevel.reschedule(task)
+
+    def _deliver(self, call: Call, reply: Any) -> None:
+        self._set_result(call, outcome.Value(reply))
+
+    def _fail(self, call: Call, error: ClusterError) -> None:
+        self._set_result(call, outcome.Error(error))
+
+    def _set_result(self, call: Call, result: outcome.Outcome[Any]) -> None:
+        waiter: _Waiter | None = call.waiter
+        if waiter is not None and waiter.result is None:
+            waiter.result = result
+            self._wake(waiter)
+
+    def _close_socket(self) -> None:
+        trio.lowlevel.notify_closing(self._connection)
+        super()._close_socket()

@@ -1,0 +1,326 @@
+"""Batch read-through: reads many values and loads the missing ones with a single loader call.
+
+As with single values, only one caller loads each value while the rest wait. To avoid deadlock, a caller first
+loads the values that no other caller is loading, and waits only once it holds no locks.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Mapping, Sequence
+from contextvars import ContextVar
+from typing import Any, Final
+
+import attrs
+
+from pycluster.client.errors import ClusterError
+from pycluster.client.patterns.cache.failures import OMITTED
+from pycluster.client.patterns.cache.load_locks import LOCK_MS, RENEW_MS, Claim
+from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult
+from pycluster.client.patterns.cache.read_through import ReadThrough
+from pycluster.client.patterns.cache.single_flight import Flight, LoadOutcome
+from pycluster.client.patterns.errors import LoadTimeoutError
+from pycluster.client.patterns.steps.compare_and_set import Swap
+from pycluster.client.patterns.steps.steps import InBackground, Load, Renewal, SendAll, Sleep, Steps, WaitFor
+from pycluster.client.patterns.values.envelope import ERROR
+from pycluster.client.patterns.values.values import EncodedValue
+from pycluster.runtime import clock
+
+log = logging.getLogger(__name__)
+
+POLL_INTERVAL_MIN_MS: Final = 5
+_ABSENT: Final = object()
+_active_flights: ContextVar[frozenset[Flight]] = ContextVar("_loading", default=frozenset())
+"""The loads that the current caller is running. A loader that requests these values must not wait for
+itself.
+"""
+
+
+@attrs.define(eq=False)
+class BatchLoad:
+    """The steps for reading several keys that share the same tags and policy.
+
+    Attributes:
+        read_through: The cache's read-through logic.
+        requests: The request for each value, by the caller's identifier.
+        missing: The identifiers to pass to the loader.
+    """
+
+    read_through: ReadThrough
+    requests: Mapping[Any, CacheRequest]
+    missing: Sequence[Any] = ()
+    _found: dict[Any, Any] = attrs.field(factory=dict, init=False)
+    _waited: set[Any] = attrs.field(factory=set, init=False)
+
+    def fetch(self) -> Steps[dict[Any, Any]]:
+        """Return all values that exist, in the order of the keys."""
+        if not self.requests:
+            return {}
+        seen = yield from self._read(self.requests)
+        due = {name: one for name, one in seen.items() if self._is_due(name, one)}
+        self.read_through.counts.hits += len(self._found)
+        self.read_through.counts.misses += len(self.requests) - len(self._found)
+        while remaining := [name for name in self.requests if name not in self._found]:
+            led, followed, unshared = dict[Any, Flight](), dict[Any, tuple[Flight, int]](), []
+            own = set(_active_flights.get())
+            for name in remaining:
+                flight, is_leader = self.read_through.flights.join(self.requests[name].key)
+                if is_leader:
+                    led[name] = flight
+                    own.add(flight)
+                elif flight in own:
+                    unshared.append(name)
+                else:
+                    followed[name] = flight, flight.check_count
+            yield from self._lead(led, unshared, seen)
+            if followed:
+                yield from self._follow(followed)
+                seen = yield from self._read([name for name in followed if name not in self._found])
+        if due and not (yield InBackground(lambda: self._refresh(due))):
+            yield from self._refresh(due)
+        return {name: self._found[name] for name in self.requests if self._found[name] is not _ABSENT}
+
+    def _read(self, names: Iterable[Any]) -> Steps[dict[Any, ReadResult]]:
+        """Read the keys and record usable values in `_found`. Return an empty dict if the cluster is
+        unavailable.
+        """
+        requests = {name: self.requests[name] for name in names}
+        if not requests:
+            return {}
+        first = next(iter(requests.values()))
+        if not (yield from self.read_through.is_available(first.key)):
+            return {}
+        try:
+            results = yield from self.read_through.read_many(list(requests.values()))
+        except ClusterError as exc:
+            self.read_through.tolerate(exc, first.key)
+            return {}
+        seen = {name: one for name, one in zip(requests, results, strict=True) if one is not None}
+        for name, one in seen.items():
+            if one.entry is not None and not self._accept(name, LoadOutcome(one.entry)):
+                seen[name] = ReadResult(one.raw)
+        return seen
+
+    def _accept(self, name: Any, outcome: LoadOutcome) -> bool:
+        """Record a cached value or a cached absence in `_found`. Return False if the entry is unusable."""
+        if outcome.entry is None:
+            return False
+        if self.read_through.is_omitted(outcome.entry):
+            self._found[name] = _ABSENT
+            return True
+        result = self.read_through.result(outcome.entry, self.requests[name])
+        if result is not None:
+            self._found[name] = result.get()
+        return result is not None
+
+    # Refreshing values that are still usable.
+
+    def _is_due(self, name: Any, seen: ReadResult) -> bool:
+        return (
+            seen.entry is not None
+            and self.requests[name].key not in self.read_through.flights
+            and self.read_through.should_refresh(seen.entry, self.requests[name])
+        )
+
+    def _refresh(self, due: Mapping[Any, ReadResult]) -> Steps[None]:
+        """Reload the values that no other caller is refreshing. On failure, the old values remain in use."""
+        led = dict[Any, Flight]()
+        for name in due:
+            flight, is_leader = self.read_through.flights.join(self.requests[name].key)
+            if is_leader:
+                led[name] = flight
+        try:
+            stored = {name: (self.requests[name], due[name].raw or b"") for name in led}
+            marked = yield from self.read_through.load_locks.mark_fresh_many(
+                [(one.key, raw, one.policy.load_timeout_ms) for one, raw in stored.values()]
+            )
+            claims = {name: claim for name, claim in zip(led, marked, strict=True) if claim is not None}
+            if claims:
+                first = self.requests[next(iter(claims))]
+                tags = yield from first.tags.ensure_versions(first.policy.ttl_ms + first.policy.stale_ms)
+                yield from self._load(list(claims), led, claims, tags)
+        except Exception as exc:
+            log.warning("failed to refresh %d values; serving the cached values: %r", len(led), exc)
+        finally:
+            self._complete(list(led), led, {})
+
+    # Following: values that another caller in this process is loading.
+
+    def _follow(self, followed: Mapping[Any, tuple[Flight, int]]) -> Steps[None]:
+        """Wait for other callers' loads. Values that are still missing afterwards must be read again."""
+        keys = {one.key for one in self.requests.values()}
+        timeout_ms = 2 * next(iter(self.requests.values())).policy.load_timeout_ms
+        until_ms = self.read_through.monotonic_ms() + timeout_ms
+        for name, (flight, check_count) in followed.items():
+            if not (yield WaitFor(flight.done, max(0, until_ms - self.read_through.monotonic_ms()))):
+                raise LoadTimeoutError(self.requests[name].key, timeout_ms / 1_000)
+            outcome = flight.outcome
+            if outcome is not None:
+                if outcome.error is not None and outcome.batch_keys and outcome.batch_keys <= keys:
+                    raise outcome.error
+                # The loaded value may predate a write that completed before this call started.
+                if name in self._waited or (check_count < flight.check_count and not outcome.invalidated):
+                    self._accept(name, outcome)
+            self._waited.add(name)
+
+    # Leading: values that this caller fetches on behalf of all callers in this process.
+
+    def _lead(
+        self, led: dict[Any, Flight], unshared: list[Any], seen: Mapping[Any, ReadResult]
+    ) -> Steps[None]:
+        """Load the values, or wait for the other processes that are loading them.
+
+        Args:
+            led: The flights that this caller leads. Emptied as they complete.
+            unshared: Additional values, loaded for this caller only.
+            seen: The result of the last read of each key.
+        """
+        start_ms = self.read_through.monotonic_ms()
+        try:
+            while led or unshared:
+                tags, claims = yield from self._claim(led, seen, start_ms)
+                free = [name for name in led if claims is None or name in claims or name not in seen]
+                if loading := [*free, *unshared]:
+                    yield from self._load(loading, led, claims or {}, tags)
+                    unshared = []
+                if not led:
+                    return
+                # Back off in proportion to the time already waited, but do not sleep past the deadline.
+                waited_ms = self.read_through.monotonic_ms() - start_ms
+                remaining_ms = 2 * self.requests[next(iter(led))].policy.load_timeout_ms - waited_ms
+                pause_ms = POLL_INTERVAL_MIN_MS + waited_ms // 5
+                yield Sleep(min(pause_ms, remaining_ms) if remaining_ms > 0 else pause_ms)
+                for flight in led.values():
+                    flight.check_count += 1
+                seen = yield from self._read(led)
+                for name in [name for name in led if name in self._found]:
+                    self._complete([name], led, {name: LoadOutcome(seen[name].entry)})
+        finally:
+            self._complete(list(led), led, {})
+
+    def _complete(
+        self, names: Iterable[Any], led: dict[Any, Flight], outcome: Mapping[Any, LoadOutcome | None]
+    ) -> None:
+        for name in names:
+            if name in led:
+                self.read_through.flights.complete(self.requests[name].key, led.pop(name), outcome.get(name))
+
+    def _claim(
+        self, names: Iterable[Any], seen: Mapping[Any, ReadResult], start_ms: int
+    ) -> Steps[tuple[bytes, dict[Any, Claim] | None]]:
+        """Acquire the load locks that no other process holds.
+
+        Return the encoded tag versions and the claims. The claims are None if the cluster is unavailable.
+        """
+        locks, claims = self.read_through.load_locks, dict[Any, Claim]()
+        current = {name: seen[name] for name in names if name in seen}
+        if not current:
+            return b"", {}
+        first = self.requests[next(iter(current))]
+        is_late = self.read_through.monotonic_ms() - start_ms >= 2 * first.policy.load_timeout_ms
+        try:
+            held = {self.requests[name].key: one.load_lock for name, one in current.items() if one.load_lock}
+            dead = set(held) if is_late else (yield from locks.find_dead(held))
+            for name, one in current.items():
+                key = self.requests[name].key
+                if one.load_lock is not None and self.read_through.grants.withdraw(one.load_lock.raw):
+                    dead.add(key)  # granted to a caller in this process that is waiting for this one
+                if one.load_lock is None or key in dead:
+                    claims[name] = locks.new(key)
+                if one.load_lock is not None and key in dead and one.raw is not None:
+                    claims[name].raw = one.raw + claims[name].token  # the previous holder may still finish
+            if not claims:
+                return b"", {}
+            tags = yield from first.tags.ensure_versions(first.policy.ttl_ms + first.policy.stale_ms)
+            swaps = [Swap(one.key, current[name].raw, one.raw, LOCK_MS) for name, one in claims.items()]
+            claimed = yield from locks.cas.swap_many(swaps)
+            return tags, {
+                name: claims[name] for name, is_ours in zip(claims, claimed, strict=True) if is_ours
+            }
+        except ClusterError as exc:
+            self.read_through.tolerate(exc, first.key)
+            return b"", None
+
+    def _load(
+        self, names: Sequence[Any], led: dict[Any, Flight], claims: dict[Any, Claim], tags: bytes
+    ) -> Steps[None]:
+        """Call the loader, store its results and pass them to the waiters."""
+        first, cas = self.requests[names[0]], self.read_through.load_locks.cas
+        flights = {name: led[name] for name in names if name in led}
+
+        def renew() -> Steps[list[bool]]:
+            locks = [one for one in claims.values() if one.token]
+            return cas.swap_many([Swap(one.key, one.raw, one.raw, LOCK_MS) for one in locks])
+
+        started_us, swaps, encoded = clock.monotonic_us(), dict[Any, Swap](), dict[Any, EncodedValue]()
+        outer, self.missing = _active_flights.get(), names
+        _active_flights.set(outer | set(flights.values()))
+        try:
+            try:
+                loaded: Mapping[Any, Any] = yield Load(
+                    first.key, first.policy.cancel_after_ms, Renewal(renew, RENEW_MS)
+                )
+            finally:
+                _active_flights.set(outer)
+            for name, flight in flights.items():
+                flight.check_count += 1
+                encoded[name], ttl_ms = self._encode(name, loaded, started_us, tags)
+                if ttl_ms and name in claims and (yield from self._store_parts(name, encoded[name], ttl_ms)):
+                    claim = claims.pop(name)
+                    swaps[name] = Swap(claim.key, claim.raw, encoded[name].head, ttl_ms)
+        except GeneratorExit:
+            raise
+        except BaseException as exc:
+            yield from self._finish({name: one for name, one in claims.items() if one.token}, swaps)
+            if isinstance(exc, Exception):
+                failed = LoadOutcome(
+                    error=exc, batch_keys=frozenset(self.requests[name].key for name in names)
+                )
+                self._complete(names, led, dict.fromkeys(names, failed))
+            raise
+        invalidated = yield from self._finish(claims, swaps, tags)
+        self._found |= {name: loaded.get(name, _ABSENT) for name in names}
+        self._complete(
+            names,
+            led,
+            {name: LoadOutcome(one.entry, invalidated=name in invalidated) for name, one in encoded.items()},
+        )
+
+    def _encode(
+        self, name: Any, loaded: Mapping[Any, Any], started_us: int, tags: bytes
+    ) -> tuple[EncodedValue, int]:
+        """Return the encoded value for ``name`` and its TTL. A TTL of 0 means that it is not stored."""
+        requests = self.requests[name]
+        if name in loaded:
+            encoded, fresh_ms = self.read_through.encode(requests, loaded[name], started_us, tags)
+        else:
+            encoded, _ = self.read_through.encode(requests, OMITTED, started_us, tags, ERROR)
+            fresh_ms = requests.policy.omitted_ttl_ms
+        return encoded, fresh_ms + requests.policy.stale_ms if fresh_ms else 0
+
+    def _store_parts(self, name: Any, encoded: EncodedValue, ttl_ms: int) -> Steps[bool]:
+        try:
+            yield from self.read_through.values.store_parts(encoded, ttl_ms)
+            return True
+        except ClusterError as exc:
+            self.read_through.tolerate(exc, self.requests[name].key)
+            return False
+
+    def _finish(
+        self, claims: Mapping[Any, Claim], swaps: Mapping[Any, Swap], tags: bytes = b""
+    ) -> Steps[set[Any]]:
+        """Replace the load locks in ``swaps`` with their values, and delete the locks in ``claims``.
+
+        Return the identifiers of the values that were deleted or invalidated during the load.
+        """
+        changes = {**swaps, **{name: Swap(one.key, one.raw) for name, one in claims.items()}}
+        try:
+            applied = yield from self.read_through.load_locks.cas.swap_many([*changes.values()], cleanup=True)
+            if tags and changes:
+                requests = self.requests[next(iter(changes))]
+                if requests.tags.encode_versions((yield SendAll(requests.tags.read_commands()))) != tags:
+                    return set(changes)
+            return {name for name, is_applied in zip(changes, applied, strict=True) if not is_applied}
+        except ClusterError as exc:
+            self.read_through.tolerate(exc, next(iter(changes.values())).key)
+            return set()

@@ -1,0 +1,129 @@
+"""The blocking driver, which executes the steps of patterns in the calling thread."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Final, TypeVar
+
+from pycluster.client.cluster import Cluster
+from pycluster.client.errors import UsageError
+from pycluster.client.patterns.steps.renewer import RENEWER
+from pycluster.client.patterns.steps.steps import (
+    InBackground,
+    Load,
+    Send,
+    SendAll,
+    Sleep,
+    Step,
+    Steps,
+    WaitFor,
+)
+from pycluster.client.routing.circuit_breaker import RetryBudget, pipeline_timeout_s
+
+R = TypeVar("R")
+
+BACKGROUND_THREADS: Final = 4
+BACKGROUND_MAX: Final = 64
+"""Maximum number of pending background jobs. Beyond that, callers do the work themselves."""
+
+
+class BlockingDriver:
+    """Executes steps for blocking callers. Thread-safe.
+
+    Args:
+        client: The client that sends the commands.
+    """
+
+    def __init__(self, client: Cluster[Any]) -> None:
+        if not isinstance(client, Cluster):
+            raise UsageError(f"expected a Cluster, got {type(client).__name__}")
+        self.client = client
+        self._threads: ThreadPoolExecutor | None = None
+        self._capacity = threading.BoundedSemaphore(BACKGROUND_MAX)
+        self._pid = 0
+
+    def run(
+        self, steps: Steps[R], loader: Callable[[], Any] | None = None, hurry: RetryBudget | None = None
+    ) -> R:
+        """Run ``steps`` to completion and return their result.
+
+        Args:
+            steps: The pattern's generator.
+            loader: The function that a :class:`~pycluster.client.patterns.steps.steps.Load` step calls.
+            hurry: Fail-fast limits for commands, for patterns that can work without the cluster.
+        """
+        execute = self._execute
+        try:
+            step = next(steps)
+            while True:
+                try:
+                    reply = execute(step, loader, hurry)
+                except BaseException as exc:  # let the generator handle it and clean up
+                    step = steps.throw(exc)
+                else:
+                    step = steps.send(reply)
+        except StopIteration as stop:
+            result: R = stop.value
+            return result
+
+    def _execute(self, step: Step, loader: Callable[[], Any] | None, hurry: RetryBudget | None) -> Any:
+        if isinstance(step, Send):
+            return self.client.run(step.request, step.hurry or hurry)
+        if isinstance(step, SendAll):
+            return self._send_all(step, hurry)
+        if isinstance(step, Load):
+            assert loader is not None
+            renewal = step.renewal
+            if renewal is None:
+                return loader()
+            with RENEWER.during(
+                lambda: self.run(renewal.steps(), hurry=hurry), renewal.interval_ms, renewal.first_ms
+            ):
+                return loader()
+        if isinstance(step, WaitFor):
+            return step.event.wait(step.timeout_ms / 1_000)
+        if isinstance(step, Sleep):
+            return time.sleep(step.duration_ms / 1_000)
+        assert isinstance(step, InBackground)
+        return self._submit(step, loader, hurry)
+
+    def _send_all(self, step: SendAll, hurry: RetryBudget | None) -> list[Any]:
+        pipeline = self.client.pipeline(raise_on_error=False)
+        for request in step.requests:
+            pipeline.run(request)
+        return pipeline.execute(timeout_s=pipeline_timeout_s(step.hurry or hurry, self.client.options))
+
+    # Background work runs only between `open` and `close`, so no thread outlives its owner.
+
+    def open(self) -> None:
+        """Start the background thread pool."""
+        self._threads = ThreadPoolExecutor(BACKGROUND_THREADS, thread_name_prefix="pycluster-cache")
+        self._pid = os.getpid()
+
+    def close(self) -> None:
+        """Wait for running background jobs, and cancel those that have not started."""
+        threads, self._threads = self._threads, None
+        if threads is not None and self._pid == os.getpid():
+            threads.shutdown(cancel_futures=True)
+
+    def _submit(
+        self, step: InBackground, loader: Callable[[], Any] | None, hurry: RetryBudget | None
+    ) -> bool:
+        if self._threads is None or not self._capacity.acquire(blocking=False):
+            return False
+        if self._pid != os.getpid():  # after a fork, the threads exist only in the parent
+            self._capacity = threading.BoundedSemaphore(BACKGROUND_MAX)
+            self._capacity.acquire()
+            self.open()
+        try:
+            future = self._threads.submit(self.run, step.steps(), loader, hurry)
+        except RuntimeError:  # the pool was shut down concurrently
+            self._capacity.release()
+            return False
+        capacity = self._capacity
+        future.add_done_callback(lambda _: capacity.release())
+        return True

@@ -1,0 +1,89 @@
+"""The write path of write-behind: appends a change to the journal, then updates the cache.
+
+Several callers may set the same key concurrently. The journal order decides which change is the latest and
+ends up in the database. Each cached value therefore carries its journal entry ID, and never replaces a value
+with a higher ID.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from typing import Any, Final
+
+import attrs
+
+from pycluster.client.errors import ConnectionLostError
+from pycluster.client.patterns.cache.store import Store
+from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.errors import UnreadableValueError
+from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
+from pycluster.client.patterns.steps.steps import Send, Steps, read, write
+from pycluster.client.patterns.values.envelope import Entry, parse_envelope
+from pycluster.client.patterns.writing.journal import EntryId, Journal
+from pycluster.runtime import clock
+
+log = logging.getLogger(__name__)
+
+ATTEMPTS_MAX: Final = 32
+"""Maximum number of compare-and-set attempts before the value is overwritten unconditionally.
+
+Only writers that bypass the journal can exhaust the attempts.
+"""
+
+
+@attrs.frozen(eq=False)
+class ChangeIntake:
+    """Accepts write-behind changes.
+
+    Attributes:
+        journal: Holds the changes until they are written to the database.
+        store: The cache that readers use.
+        ttl_ms: The TTL of the cached values.
+    """
+
+    journal: Journal
+    store: Store
+    ttl_ms: int
+    _cas: CompareAndSet = attrs.field(factory=CompareAndSet, init=False)
+
+    def accept(self, key: str, value: Any, names: Iterable[str]) -> Steps[None]:
+        """Accept one change. Raises JournalFullError or SerializationError."""
+        store, full_key = self.store, self.store.prefix + key
+        tags = Tags.of(store.prefix, names)
+        entry_id = yield from self.journal.add(key, value)
+        tag_versions = yield from tags.ensure_versions(self.ttl_ms)
+        until_ms = clock.unix_ms() + self.ttl_ms
+        encoded = store.values.encode(
+            full_key, value, fresh_until_ms=until_ms, tags=tag_versions, entry_id=entry_id
+        )
+        yield from store.values.store_parts(encoded, self.ttl_ms)
+        store.flights.forget(full_key)
+        yield from self._put(full_key, encoded.head, entry_id)
+        store.flights.forget(full_key)
+
+    def _put(self, full_key: str, head: bytes, entry_id: EntryId) -> Steps[None]:
+        for _ in range(ATTEMPTS_MAX):
+            current = yield Send(read("GET", full_key))
+            if current is None:
+                request = write("SET", full_key, head, "NX", "PX", self.ttl_ms, repeatable=True)
+                if (yield Send(request)):
+                    return
+            elif (_entry_id_of(current) or (0, 0)) >= entry_id:
+                return
+            else:
+                try:
+                    if (yield from self._cas.replace(full_key, current, head, self.ttl_ms)):
+                        return
+                except ConnectionLostError as exc:
+                    log.info("re-reading %s after a lost connection: %s", full_key, exc)
+        yield Send(write("SET", full_key, head, "PX", self.ttl_ms, repeatable=True))
+
+
+def _entry_id_of(raw: bytes) -> EntryId | None:
+    """Return the journal entry ID of a stored value, or None if it has none."""
+    try:
+        found = parse_envelope(raw)
+    except UnreadableValueError:
+        return None
+    return found.entry_id if isinstance(found, Entry) else None

@@ -1,0 +1,104 @@
+"""The steps of write-through. The writer holds a load lock, which stops readers from caching older values."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from typing import Any, Final
+
+from pycluster.client.errors import ClusterError
+from pycluster.client.patterns.cache.load_locks import wakeup_commands
+from pycluster.client.patterns.cache.store import Store
+from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.errors import StaleCacheError
+from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
+from pycluster.client.patterns.steps.steps import Load, Renewal, Send, SendAll, Steps, write
+from pycluster.client.patterns.values.envelope import LoadLock
+from pycluster.runtime import clock
+
+log = logging.getLogger(__name__)
+
+_WRITER: Final = b"w"
+"""Token prefix of a writer's load lock, which distinguishes it from a reader's."""
+
+
+def write_through(
+    store: Store,
+    cas: CompareAndSet,
+    key: str,
+    value: Any,
+    names: Iterable[str],
+    *,
+    ttl_ms: int,
+    timeout_ms: int,
+) -> Steps[None]:
+    """Save a value by calling the loader, then store it in the cache."""
+    full_key = store.prefix + key
+    tags = Tags.of(store.prefix, names)
+    store.values.codec.dumps(value)  # fail before saving if the value cannot be cached
+    load_lock, is_sole_writer, tag_versions = LoadLock(_WRITER + clock.new_token().encode()), False, b""
+    try:
+        try:
+            tag_versions = yield from tags.ensure_versions(ttl_ms)
+            previous = yield Send(
+                write("SET", full_key, load_lock.raw, "PX", timeout_ms, "GET", repeatable=True)
+            )
+            # With two concurrent writers, neither can know whose value was saved last.
+            is_sole_writer = previous is None or not previous.startswith(LoadLock(_WRITER).raw)
+        except ClusterError as exc:
+            log.warning("saving %s without caching it: %s", full_key, exc)
+        store.flights.forget(full_key)
+
+        def renew() -> Steps[bool]:
+            return cas.replace(full_key, load_lock.raw, load_lock.raw, timeout_ms)
+
+        yield Load(full_key, None, Renewal(renew, max(1, timeout_ms // 3)) if is_sole_writer else None)
+        stored = is_sole_writer and (
+            yield from _store(store, cas, full_key, value, ttl_ms, tag_versions, load_lock)
+        )
+    except GeneratorExit:
+        raise
+    except BaseException:
+        try:
+            yield from _invalidate(full_key, load_lock)
+        except StaleCacheError as exc:
+            log.warning("%s", exc)
+        raise
+    if not stored:
+        yield from _invalidate(full_key, load_lock)
+
+
+def _store(
+    store: Store,
+    cas: CompareAndSet,
+    full_key: str,
+    value: Any,
+    ttl_ms: int,
+    tag_versions: bytes,
+    load_lock: LoadLock,
+) -> Steps[bool]:
+    """Replace the load lock with the value. Return False if the lock is gone or the cluster is
+    unavailable.
+    """
+    encoded = store.values.encode(full_key, value, fresh_until_ms=clock.unix_ms() + ttl_ms, tags=tag_versions)
+    try:
+        yield from store.values.store_parts(encoded, ttl_ms)
+        wakeups = wakeup_commands(full_key, load_lock)
+        reply, *_ = yield from cas.replace_and(full_key, load_lock.raw, encoded.head, ttl_ms, wakeups)
+    except ClusterError as exc:
+        log.warning("saved %s but failed to cache it: %s", full_key, exc)
+        return False
+    return bool(reply)
+
+
+def _invalidate(full_key: str, load_lock: LoadLock) -> Steps[None]:
+    """Delete the key so that the next reader reloads it, as the saved value is unknown. Raises
+    StaleCacheError.
+    """
+    commands = [write("UNLINK", full_key, repeatable=True), *wakeup_commands(full_key, load_lock)]
+    try:
+        reply = (yield SendAll(commands, cleanup=True))[0]
+        if isinstance(reply, Exception):
+            raise reply
+    except ClusterError as exc:
+        raise StaleCacheError([full_key], exc) from exc

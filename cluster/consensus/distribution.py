@@ -1,0 +1,91 @@
+"""Distributes committed cluster maps to the other hosts (the Paxos learners), as deltas where possible."""
+
+from pycluster.cluster.consensus.outbox import Outbox
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
+from pycluster.cluster.map.delta import MapDelta, apply_delta, compute_delta
+from pycluster.cluster.messages.peers import CommittedDelta, CommittedMap, MapRequest
+
+RETAINED_VERSIONS_MAX = 8
+"""The number of recent versions kept as delta bases. A host that is further behind gets the complete map."""
+
+
+class MapDistributor:
+    """Keeps the current cluster map and a few earlier versions, from which it computes deltas for other
+    hosts.
+
+    Args:
+        host_id: This host.
+        cluster_map: The initial cluster map.
+    """
+
+    def __init__(self, host_id: HostId, cluster_map: ClusterMap, outbox: Outbox) -> None:
+        self._host_id = host_id
+        self._outbox = outbox
+        self._retained: dict[int, ClusterMap] = {}
+        self._deltas: dict[int, CommittedDelta] = {}
+        self._host_versions: dict[HostId, int] = {}
+        """The map version that each other host last reported having applied."""
+        self.record(cluster_map)
+
+    def record(self, cluster_map: ClusterMap) -> None:
+        """Record a newer committed map as the current one."""
+        self._retained[cluster_map.version] = cluster_map
+        if len(self._retained) > RETAINED_VERSIONS_MAX:
+            del self._retained[next(iter(self._retained))]
+        # Messages are cached per version, so that one sent to many hosts is encoded only once.
+        self._deltas.clear()
+        self._full_message = CommittedMap(cluster_map=cluster_map)
+
+    def broadcast(self) -> None:
+        """Send all hosts the delta from the previous version to the current one.
+
+        A host that has missed earlier versions replies with `MapRequest`, or reveals the gap in its next
+        lease request.
+        """
+        if len(self._retained) > 1:
+            before = list(self._retained)[-2]
+            for host in self._full_message.cluster_map.hosts:
+                self.catch_up(host.host_id, before)
+
+    def handle_host_version(self, host_id: HostId, version: int) -> None:
+        """Record the version that another host has applied, and send it the current map if it is behind."""
+        self._host_versions[host_id] = version
+        self.catch_up(host_id, version)
+
+    def outdated_hosts(self) -> tuple[HostRecord, ...]:
+        """Return the unfenced hosts that have not yet confirmed the current version."""
+        current = self._full_message.cluster_map
+        return tuple(
+            host
+            for host in current.hosts
+            if host.host_id != self._host_id
+            and not host.is_fenced
+            and self._host_versions.get(host.host_id, 0) < current.version
+        )
+
+    def catch_up(self, host_id: HostId, version: int) -> None:
+        """Send the current map to a host that has the older `version`. Version 0 forces the complete map."""
+        current = self._full_message.cluster_map
+        if version >= current.version or host_id == self._host_id:
+            return
+        if version in self._retained and version not in self._deltas:
+            delta = compute_delta(self._retained[version], current)
+            self._deltas[version] = CommittedDelta(delta=delta)
+        self._outbox.send(host_id, self._deltas.get(version, self._full_message), fallback=self._full_message)
+
+    def handle_delta(self, sender: HostId, delta: MapDelta) -> ClusterMap | None:
+        """Apply a delta from another host, and return the new map.
+
+        Return None if the delta is stale or cannot be applied. In the second case, the missing data is
+        requested from the sender.
+        """
+        current = self._full_message.cluster_map
+        if delta.version <= current.version:
+            return None
+        cluster_map = apply_delta(current, delta)
+        if cluster_map is None:
+            # If the delta failed although its base version matches, only the complete map can help (version
+            # 0).
+            version = 0 if delta.base_version == current.version else current.version
+            self._outbox.send(sender, MapRequest(version=version))
+        return cluster_map

@@ -1,0 +1,189 @@
+"""Host leases: a host's primaries may accept writes only while a majority of the voters grants it a lease.
+
+A host sends a request to all voters four times a second. Once a majority has granted it, the lease lasts
+until one second after the request was sent. Each voter honours its grant 5% longer on its own clock, to allow
+for clock drift. To replace a host's primaries, the cluster map fences the host: its lease is no longer
+renewed, and its shards fail over once a quorum has seen the last lease expire.
+"""
+
+import attrs
+
+from pycluster.cluster.consensus.outbox import Outbox
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId
+from pycluster.cluster.messages.peers import Ballot, LeaseReply, LeaseRequest, VoterReport
+
+LEASE_MS = 1_000
+RENEW_INTERVAL_MS = LEASE_MS // 4
+GRANT_MS = LEASE_MS * 105 // 100
+
+PENDING_ROUNDS_MAX = 4
+"""Replies to older rounds are ignored, because the lease that they would grant has almost expired."""
+
+
+class LeaseHolder:
+    """Renews and tracks this host's own lease.
+
+    Args:
+        host_id: This host.
+        now_ms: The monotonic time. Here and in all methods, it must include time spent suspended.
+    """
+
+    def __init__(self, host_id: HostId, outbox: Outbox, *, now_ms: int) -> None:
+        self._host_id = host_id
+        self._outbox = outbox
+        self._round = 0
+        self._pending_rounds: dict[int, tuple[int, set[HostId]]] = {}
+        self._last_reply_round: dict[HostId, int] = {}
+        self._renew_ms = now_ms
+        self._until_ms = 0
+
+    def until_ms(self, cluster_map: ClusterMap, accepted: ClusterMap) -> int | None:
+        """Return when the lease expires, or None if this host is the sole voter and needs no lease.
+
+        Args:
+            cluster_map: The committed cluster map that this host has applied.
+            accepted: The map that this host last accepted as a voter, which may name additional voters.
+        """
+        only_self = (self._host_id,)
+        if all(
+            each == only_self for each in (cluster_map.voters, cluster_map.previous_voters, accepted.voters)
+        ):
+            return None
+        return self._until_ms
+
+    def start_initial_lease(self, *, now_ms: int) -> None:
+        """Start with one full lease, because this host is about to stop being the sole voter and needed none
+        so far.
+        """
+        self._until_ms = max(self._until_ms, now_ms + LEASE_MS)
+        self._renew_ms = now_ms
+
+    def handle_time(self, cluster_map: ClusterMap, ballot: Ballot, *, now_ms: int) -> None:
+        """Request a renewal from all voters if one is due. `ballot` is that of the coordinator this host
+        follows.
+        """
+        if now_ms < self._renew_ms:
+            return
+        self._renew_ms = now_ms + RENEW_INTERVAL_MS
+        self._round += 1
+        self._pending_rounds[self._round] = (now_ms, set())
+        self._pending_rounds.pop(self._round - PENDING_ROUNDS_MAX, None)
+        for voter in cluster_map.voters:
+            got_recent_reply = (
+                self._round - self._last_reply_round.get(voter, -PENDING_ROUNDS_MAX) <= PENDING_ROUNDS_MAX
+            )
+            request = LeaseRequest(
+                round=self._round,
+                version=cluster_map.version,
+                got_recent_reply=got_recent_reply,
+                ballot_fingerprint=ballot.fingerprint,
+            )
+            self._outbox.send(voter, request)
+
+    def next_deadline_ms(self) -> int:
+        """Return when :meth:`handle_time` must next be called."""
+        return self._renew_ms
+
+    def handle_reply(self, sender: HostId, message: LeaseReply, cluster_map: ClusterMap) -> None:
+        """Count a voter's reply, and extend the lease once a majority has granted the same round."""
+        self._last_reply_round[sender] = max(message.round, self._last_reply_round.get(sender, 0))
+        pending = self._pending_rounds.get(message.round)
+        if pending is None:
+            return
+        if message.voters_version > cluster_map.voters_version:
+            # The voters have changed, so grants from the old set are no longer valid.
+            self._pending_rounds.clear()
+            return
+        requested_ms, granted = pending
+        if message.is_granted:
+            granted.add(sender)
+            # No joint quorum is needed: changes of voters are at least one lease apart.
+            if 2 * len(granted.intersection(cluster_map.voters)) > len(cluster_map.voters):
+                self._until_ms = max(self._until_ms, requested_ms + LEASE_MS)
+
+
+@attrs.define
+class _Grant:
+    """The expiry of a voter's grant to one host, and the time of its last contact with that host."""
+
+    until_ms: int
+    last_contact_ms: int
+
+
+class LeaseGrantor:
+    """Grants leases as a voter. Grants are not persisted; after a restart, the voter waits out a full lease
+    instead.
+    """
+
+    def __init__(self, outbox: Outbox, *, now_ms: int) -> None:
+        self._outbox = outbox
+        self._started_ms = now_ms
+        self._voters_version: int | None = None
+        self._voters_changed_ms = now_ms
+        self._grants: dict[HostId, _Grant] = {}
+
+    def handle_request(
+        self,
+        sender: HostId,
+        message: LeaseRequest,
+        latest_map: ClusterMap,
+        *,
+        may_grant: bool = True,
+        now_ms: int,
+    ) -> None:
+        """Grant or deny a host's lease request.
+
+        Args:
+            sender: The requesting host.
+            message: The request.
+            latest_map: The latest cluster map that this voter has accepted or knows to be committed.
+            may_grant: False if this voter's state may be stale, so that it may not know which hosts are
+                fenced.
+            now_ms: The monotonic time.
+        """
+        host = latest_map.hosts_by_id.get(sender)
+        if host is None:
+            return
+        grant = self._grants.setdefault(sender, _Grant(until_ms=0, last_contact_ms=now_ms))
+        if message.got_recent_reply:
+            # Only count two-way contact: a host that can send but not receive has no lease, and needs a
+            # failover too.
+            grant.last_contact_ms = now_ms
+        is_granted = may_grant and not host.is_fenced and message.version >= host.fence_changed_version
+        if is_granted:
+            grant.until_ms = max(grant.until_ms, now_ms + GRANT_MS)
+        self._outbox.send(
+            sender,
+            LeaseReply(round=message.round, is_granted=is_granted, voters_version=latest_map.voters_version),
+        )
+
+    def compensate_for_stall(self, stall_ms: int, *, now_ms: int) -> None:
+        """Discount a stall of this host from the silence of the other hosts. Grants keep their expiry
+        times.
+        """
+        for grant in self._grants.values():
+            grant.last_contact_ms = min(grant.last_contact_ms + stall_ms, now_ms)
+
+    def report(self, accepted: ClusterMap, *, node_timeout_ms: int, now_ms: int) -> VoterReport:
+        """Report which hosts are unreachable, and which fenced hosts' leases have expired."""
+        if accepted.voters_version != self._voters_version:
+            if self._voters_version is not None:
+                # Restart the timeouts: hosts contact a new voter only after they have learned of it.
+                self._voters_changed_ms = now_ms
+            self._voters_version = accepted.voters_version
+        unreachable, lease_expired = [], []
+        for host in accepted.hosts:
+            grant = self._grants.get(host.host_id)
+            last_contact_ms = grant.last_contact_ms if grant else None
+            if not host.is_fenced:
+                # Only unfenced hosts get this grace period. A fenced host must actually make contact to be
+                # unfenced.
+                last_contact_ms = max(self._voters_changed_ms, last_contact_ms or 0)
+            if last_contact_ms is None or now_ms - last_contact_ms >= node_timeout_ms:
+                unreachable.append(host.host_id)
+            until_ms = max(self._started_ms + GRANT_MS, grant.until_ms if grant else 0)
+            if host.is_fenced and now_ms >= until_ms:
+                lease_expired.append(host.host_id)
+        return VoterReport(
+            unreachable=tuple(unreachable), lease_expired=tuple(lease_expired), version=accepted.version
+        )

@@ -1,0 +1,102 @@
+"""Detects stale acceptor state at startup: a voter whose state file was restored from a backup must not vote.
+
+A starting voter queries the others for the highest ballot that they have seen it promise. It votes once all
+have replied, or once a quorum has replied and one second has passed. If a reply names a later promise than
+its state file does, it does not vote until it is removed and added again. The check misses promises that were
+seen only by hosts that are unreachable or have since restarted.
+
+Granting leases needs current state too, but a host without a lease cannot accept writes. A starting voter
+therefore withholds leases only briefly.
+"""
+
+from pycluster.cluster.consensus.acceptor import AcceptorState
+from pycluster.cluster.consensus.outbox import Outbox
+from pycluster.cluster.consensus.proposer import RESEND_MS
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId
+from pycluster.cluster.messages.peers import (
+    Accept,
+    Accepted,
+    Ballot,
+    Prepare,
+    Promise,
+    PromiseQuery,
+    PromiseQueryReply,
+)
+
+ALL_REPLIES_TIMEOUT_MS = 1_000
+LEASE_HOLDOFF_MS = 250
+"""How long a starting voter withholds leases. A bus restarts in a third of a second, so the leases that the
+previous bus granted are still renewed in time.
+"""
+
+
+class StaleStateCheck:
+    """Checks this voter's persisted promise against its peers, and records their promises for their checks.
+
+    Args:
+        acceptor_state: The acceptor state, loaded from disk.
+        host_id: This host.
+        now_ms: The monotonic start time.
+    """
+
+    def __init__(
+        self, acceptor_state: AcceptorState, host_id: HostId, outbox: Outbox, *, now_ms: int
+    ) -> None:
+        self._acceptor_state = acceptor_state
+        self._host_id = host_id
+        self._outbox = outbox
+        self._started_ms = now_ms
+        self._next_query_ms = now_ms
+        self._replied = {host_id}
+        self._seen_promises: dict[HostId, Ballot] = {}
+        self.is_stale = False
+        """Whether a peer has seen a later promise from this host than its state file contains."""
+        self.may_vote = acceptor_state.accepted.has_quorum({host_id})
+        """Whether the check has passed. A sole voter has no peers to query and passes at once."""
+
+    def may_grant_leases(self, *, now_ms: int) -> bool:
+        """Whether this voter may grant leases."""
+        return self.may_vote or (not self.is_stale and now_ms - self._started_ms >= LEASE_HOLDOFF_MS)
+
+    def record_promise(self, sender: HostId, message: Promise | Accepted | Prepare | Accept) -> None:
+        """Record the ballot that a message shows its sender to have promised."""
+        self._seen_promises[sender] = max(message.ballot, self._seen_promises.get(sender, message.ballot))
+
+    def handle_query(self, sender: HostId) -> None:
+        """Reply to a restarted voter with the highest ballot that it was seen to promise."""
+        self._outbox.send(sender, PromiseQueryReply(promised=self._seen_promises.get(sender)))
+
+    def handle_reply(self, sender: HostId, message: PromiseQueryReply) -> None:
+        """Record a peer's reply, and mark the local state as stale if the reply names a later promise."""
+        if self.may_vote:
+            return
+        self._replied.add(sender)
+        if message.promised is not None and message.promised > self._acceptor_state.promised:
+            self.is_stale = True
+
+    def handle_time(self, cluster_map: ClusterMap, *, now_ms: int) -> None:
+        """Resend the query if necessary, and decide whether this host may vote."""
+        if self.may_vote:
+            return
+        voters = {*cluster_map.voters, *cluster_map.previous_voters}
+        if self._host_id not in voters:
+            # This host is not a voter, so its old promises do not matter to the coordinator that adds it
+            # again.
+            self.may_vote, self.is_stale = True, False
+        elif not self.is_stale and self._has_enough_replies(cluster_map, voters, now_ms):
+            self.may_vote = True
+        elif now_ms >= self._next_query_ms:
+            self._next_query_ms = now_ms + RESEND_MS
+            for voter in sorted(voters - self._replied):
+                self._outbox.send(voter, PromiseQuery())
+
+    def next_deadline_ms(self) -> int | None:
+        """Return when :meth:`handle_time` must next be called, or None once the check has passed or
+        failed.
+        """
+        return None if self.may_vote or self.is_stale else self._next_query_ms
+
+    def _has_enough_replies(self, cluster_map: ClusterMap, voters: set[HostId], now_ms: int) -> bool:
+        if voters <= self._replied:
+            return True
+        return now_ms - self._started_ms >= ALL_REPLIES_TIMEOUT_MS and cluster_map.has_quorum(self._replied)

@@ -1,0 +1,211 @@
+"""Ranks the nodes of a shard by replication position to choose a new primary.
+
+In eventual mode, a replica is eligible for promotion if it has everything that the primary had one second
+before it failed. In acknowledged mode it needs every acknowledged write, and under `appendfsync always` it
+needs the primary's complete stream.
+"""
+
+from collections.abc import Iterable, Mapping
+
+import attrs
+
+from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
+from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
+from pycluster.cluster.rules import FailoverRules
+
+FILE_TIME_TOLERANCE_MS = 2_000
+"""Files whose write times differ by no more than this are treated as equally recent, because processes that
+stop together write their files at about the same time.
+"""
+
+
+@attrs.frozen(kw_only=True)
+class Candidates:
+    """The positions that the nodes of a shard without a primary have reported so far.
+
+    Attributes:
+        reported: Incarnations that no longer receive data from the old primary, with their replication state.
+        pending: Incarnations that have not yet confirmed the fence and reported their final offset.
+        eligible: The subset of `reported` that can be promoted at once without losing more than the mode allows.
+        barred: Replicas that `cluster-replica-no-failover` excludes from automatic promotion.
+    """
+
+    reported: Mapping[Incarnation, ReplicationState]
+    pending: tuple[IncarnationReport, ...]
+    eligible: frozenset[Incarnation]
+    barred: frozenset[Incarnation] = frozenset()
+
+    def best(self, shard: ShardRecord) -> Incarnation:
+        """Return the incarnation to promote: the most advanced one in the first non-empty group.
+
+        The groups are eligible candidates that accept writes, all eligible candidates, and all candidates. At
+        least one candidate must not be barred.
+        """
+        eligible = self.eligible - self.barred
+        writable = [incarnation for incarnation in eligible if not self.reported[incarnation].write_error]
+        # On a tie, prefer the previous primary's node.
+        pool = writable or eligible or self.reported.keys() - self.barred
+        candidates = sorted(
+            pool, key=lambda incarnation: (incarnation.node_id != shard.primary_id, incarnation)
+        )
+        best = candidates[0]
+        for incarnation in candidates[1:]:
+            if is_ahead(self.reported[incarnation], self.reported[best]):
+                best = incarnation
+        return best
+
+    def initial_in_sync_set(self, best: Incarnation, rules: FailoverRules) -> tuple[Incarnation, ...]:
+        """Return the initial in-sync set for the case that `best` is promoted."""
+        best_state = self.reported[best]
+        # In acknowledged mode, a replica that lacks acknowledged writes must catch up before it joins the
+        # set.
+        return tuple(
+            incarnation
+            for incarnation, data in self.reported.items()
+            if incarnation != best
+            and data.replication_id == best_state.replication_id
+            and (
+                data.offset == best_state.offset or (not rules.ack_replicas and incarnation in self.eligible)
+            )
+        )
+
+
+def collect_candidates(
+    shard: ShardRecord, members: Iterable[MemberRecord], incarnations: IncarnationTable, rules: FailoverRules
+) -> Candidates:
+    """Classify the current incarnations of `members` by the replication state that they have reported."""
+    reported: dict[Incarnation, ReplicationState] = {}
+    pending = []
+    for member in members:
+        report = incarnations.get(member.node_id)
+        if report is None or not report.is_connected:
+            continue
+        data, was_in_sync = report.data, report.incarnation in shard.in_sync_set
+        # An incarnation that started after the primary failed never replicated from it and needs no fencing.
+        needs_fencing = was_in_sync or (
+            data is not None and data.upstream_run_id == shard.primary_run_id is not None
+        )
+        if needs_fencing and (data is None or data.fence_version != shard.entry_version):
+            pending.append(report)
+        elif data is not None:
+            reported[report.incarnation] = data
+    if rules.accepts_loss:
+        eligible = frozenset(reported)
+    elif rules.ack_replicas:
+        eligible = _with_all_acked_writes(shard, reported, incarnations, rules)
+    else:
+        eligible = frozenset(
+            incarnation
+            for incarnation, data in reported.items()
+            if _was_up_to_date(incarnation, data, shard, incarnations, rules)
+        )
+    barred = frozenset(
+        incarnation
+        for incarnation, data in reported.items()
+        if data.no_failover and incarnation.node_id != shard.primary_id
+    )
+    return Candidates(
+        reported=reported,
+        pending=tuple(pending),
+        eligible=eligible,
+        barred=frozenset() if rules.accepts_loss else barred,
+    )
+
+
+def with_acknowledged_writes(
+    shard: ShardRecord,
+    replicas: Mapping[Incarnation, ReplicationState],
+    incarnations: IncarnationTable,
+    rules: FailoverRules,
+) -> frozenset[Incarnation]:
+    """Return the `replicas` that would have every acknowledged write if fenced at their reported offsets."""
+    return _with_all_acked_writes(shard, replicas, incarnations, rules)
+
+
+def is_ahead(data: ReplicationState, other: ReplicationState) -> bool:
+    """Whether promoting the node with `data` loses fewer writes than promoting the node with `other`."""
+    if data.replication_id == other.replication_id or (data.data_version and other.data_version):
+        return data.position.is_ahead_of(other.position)
+    # Fallback when a position is unknown: one node has no files, or an earlier release wrote its files
+    # without a position.
+    if not data.keys_count or not other.keys_count:
+        return (data.keys_count, data.data_version) > (other.keys_count, other.data_version)
+    return (data.written_unix_ms or 0) > (other.written_unix_ms or 0) + FILE_TIME_TOLERANCE_MS
+
+
+def reports_needed(shard: ShardRecord, rules: FailoverRules) -> int:
+    """Return how many in-sync replicas must report so that at least one has every acknowledged write."""
+    return len(shard.in_sync_set) - rules.ack_replicas + 1
+
+
+def _was_up_to_date(
+    incarnation: Incarnation,
+    data: ReplicationState,
+    shard: ShardRecord,
+    incarnations: IncarnationTable,
+    rules: FailoverRules,
+) -> bool:
+    """Whether a replica was up to date when the last primary failed."""
+    if shard.primary is None:
+        return False
+    end = incarnations.final_position_of(shard.primary)
+    if end is None or not end.replication_id:
+        # The primary's final offset was lost with its host or bus, so use its last report.
+        return (
+            incarnation in shard.in_sync_set
+            and not rules.fsync_always
+            and incarnations.was_last_up_to_date(incarnation, shard.primary)
+        )
+    needed = end.offset if rules.fsync_always or end.is_persisted else end.up_to_date_offset
+    return data.replication_id == end.replication_id and data.offset >= needed
+
+
+def _with_all_acked_writes(
+    shard: ShardRecord,
+    reported: Mapping[Incarnation, ReplicationState],
+    incarnations: IncarnationTable,
+    rules: FailoverRules,
+) -> frozenset[Incarnation]:
+    """Return the incarnations that are guaranteed to have every acknowledged write."""
+    end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
+    same_stream: dict[Incarnation, ReplicationState] = {}
+    if end is not None and end.replication_id:
+        same_stream = {
+            incarnation: data
+            for incarnation, data in reported.items()
+            if data.replication_id == end.replication_id
+        }
+    eligible = {
+        incarnation
+        for incarnation, data in same_stream.items()
+        if end is not None and data.offset >= end.offset
+    }
+    in_sync = {
+        incarnation: reported[incarnation] for incarnation in shard.in_sync_set if incarnation in reported
+    }
+    if rules.fsync_always:
+        # Every write is fsynced before its reply, so a restarted node has lost nothing, and the old primary's
+        # files hold every write.
+        nodes = {incarnation.node_id for incarnation in shard.in_sync_set}
+        in_sync |= {
+            incarnation: data for incarnation, data in same_stream.items() if incarnation.node_id in nodes
+        }
+        eligible |= {incarnation for incarnation in same_stream if incarnation.node_id == shard.primary_id}
+    if in_sync and len(in_sync) >= reports_needed(shard, rules):
+        # Quorum intersection: each acknowledged write is on at least this many of the replicas that reported.
+        holders = min(rules.ack_replicas - len(shard.in_sync_set) + len(in_sync), len(in_sync))
+        offsets = sorted((data.offset for data in in_sync.values()), reverse=True)
+        eligible |= {
+            incarnation for incarnation, data in in_sync.items() if data.offset >= offsets[holders - 1]
+        }
+    # A node that is further along the same replication stream has all these writes too, and possibly
+    # unacknowledged ones.
+    min_offsets: dict[str, int] = {}
+    for data in (reported[incarnation] for incarnation in eligible):
+        min_offsets[data.replication_id] = min(data.offset, min_offsets.get(data.replication_id, data.offset))
+    return frozenset(eligible) | {
+        incarnation
+        for incarnation, data in reported.items()
+        if data.replication_id and data.offset >= min_offsets.get(data.replication_id, data.offset + 1)
+    }

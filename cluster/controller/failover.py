@@ -1,0 +1,323 @@
+"""Failover: chooses a shard's new primary after the old one has failed.
+
+Each replica is first fenced: once it has reported its offset, it accepts nothing more from the old primary.
+If a replica was up to date when the primary failed, it is promoted at once. Otherwise the failover waits for
+the old primary to restart and load its files, and then promotes the node with the most data.
+"""
+
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+
+import attrs
+
+from pycluster.cluster.controller.candidates import Candidates, collect_candidates, is_ahead
+from pycluster.cluster.controller.hung_nodes import REPLICA_SPARE_TIMEOUTS
+from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.map.changes import PromotePrimary
+from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord, display_names
+from pycluster.cluster.messages.incarnations import NodeDirective
+from pycluster.cluster.rules import FailoverRules
+from pycluster.cluster.view import NodeId
+
+OFFSET_WAIT_MS = 50
+"""How long to wait for the offsets of the remaining in-sync replicas once one replica is eligible."""
+
+EARLY_CRASH_MS = 3_000
+BACKOFF_FIRST_MS = 1_000
+BACKOFF_MAX_MS = 30_000
+"""The cap on the promotion backoff. A primary that dies within three seconds of its promotion is replaced
+after one second, the next after two, and so on, so that a command that crashes the server cannot take down
+every replica at once.
+"""
+
+
+@attrs.frozen(kw_only=True)
+class Decision:
+    """The change to propose and the directives to send now, and the latest time for the next check.
+
+    `waits_for` describes what blocks further progress. `offsets` are the candidates' offsets on which the
+    choice of the new primary was based.
+    """
+
+    change: PromotePrimary | None = None
+    directives: tuple[NodeDirective, ...] = ()
+    wake_ms: int | None = None
+    waits_for: str = ""
+    offsets: Mapping[NodeId, int] = attrs.field(factory=dict)
+
+
+@attrs.frozen
+class _AwaitedNode:
+    """A node that may have more data than any that has reported. It is awaited until `until_ms` (None:
+    forever).
+    """
+
+    node_id: NodeId
+    until_ms: int | None = None
+
+
+class Failover:
+    """The failover state machine of one shard."""
+
+    def __init__(self) -> None:
+        self._primary: Incarnation | None = None
+        self._promoted_ms = 0
+        self._is_vacant = False
+        self._vacant_since_ms = 0
+        self._fence_sent_ms: int | None = None
+        self._wait_start_ms: int | None = None
+        """When the wait for candidates began, which is after any promotion backoff."""
+        self._first_seen_ms: dict[Incarnation, int] = {}
+        """When each incarnation that may hold data was first seen."""
+        self._hung: frozenset[Incarnation] = frozenset()
+        """Live in-sync replicas that have been unresponsive since the primary failed, and have not reported
+        yet.
+        """
+        self._early_crashes = 0
+
+    def handle_primary_alive(self, shard: ShardRecord, *, now_ms: int) -> None:
+        """Reset the failover state, because the shard has a primary that may accept writes."""
+        if shard.primary != self._primary:
+            # The backoff only applies to a primary promoted by a failover, not to one that was promoted by a
+            # switchover or before this coordinator's term.
+            began_ms = now_ms if self._is_vacant else now_ms - EARLY_CRASH_MS
+            self._primary, self._promoted_ms = shard.primary, began_ms
+        elif now_ms - self._promoted_ms >= EARLY_CRASH_MS:
+            self._early_crashes = 0
+        self._is_vacant, self._fence_sent_ms, self._wait_start_ms = False, None, None
+        self._first_seen_ms.clear()
+        self._hung = frozenset()
+
+    def decide(
+        self,
+        shard: ShardRecord,
+        members: Sequence[MemberRecord],
+        incarnations: IncarnationTable,
+        rules: FailoverRules,
+        *,
+        now_ms: int,
+    ) -> Decision:
+        """Advance the failover by one step. The old primary must already be unable to accept writes."""
+        if not self._is_vacant:
+            self._is_vacant, self._vacant_since_ms = True, now_ms
+            if self._primary is not None and now_ms - self._promoted_ms < EARLY_CRASH_MS:
+                self._early_crashes += 1
+        not_before_ms = self._vacant_since_ms + _backoff_ms(self._early_crashes)
+        if now_ms < not_before_ms and _has_running_replicas(shard, members, incarnations):
+            return Decision(
+                wake_ms=not_before_ms,
+                waits_for="a failover backoff, because the last primary died soon after its promotion",
+            )
+        if self._wait_start_ms is None:
+            self._wait_start_ms = now_ms
+        if shard.is_new:
+            # A new shard has no data, so only its designated primary needs to be considered.
+            members = [member for member in members if member.node_id == shard.primary_id]
+        candidates = collect_candidates(shard, members, incarnations, rules)
+        directives = tuple(
+            NodeDirective(incarnation=report.incarnation, fence_version=shard.entry_version)
+            for report in candidates.pending
+        )
+        if directives and self._fence_sent_ms is None:
+            self._fence_sent_ms = now_ms
+        if candidates.eligible - candidates.barred:
+            offset_deadline_ms = (
+                now_ms if self._fence_sent_ms is None else self._fence_sent_ms + OFFSET_WAIT_MS
+            )
+            if now_ms < offset_deadline_ms and any(
+                report.incarnation in shard.in_sync_set for report in candidates.pending
+            ):
+                return Decision(directives=directives, wake_ms=offset_deadline_ms)
+            return _promote_best(shard, candidates, rules)
+        hung_before, self._hung = self._hung, _hung_replicas(shard, candidates, incarnations, self._hung)
+        if hung_before - self._hung - candidates.reported.keys():
+            # A hung replica was killed. Give its next incarnation as much time to start as the primary had.
+            self._wait_start_ms = now_ms
+        awaited = [
+            each
+            for each in self._awaited(
+                shard, members, candidates, incarnations, rules, now_ms, self._wait_start_ms
+            )
+            if each.until_ms is None or now_ms < each.until_ms
+        ]
+        # A node outside the in-sync set is promoted only if it has more data than a member of the set or the
+        # old primary's files.
+        if not awaited and _has_in_sync_candidate(shard, candidates):
+            if not (barred := _blocking_barred_replicas(shard, candidates, rules)):
+                return _promote_best(shard, candidates, rules)
+            return Decision(directives=directives, waits_for=_barred_wait_reason(shard, members, barred))
+        return Decision(
+            directives=directives,
+            wake_ms=min((each.until_ms for each in awaited if each.until_ms is not None), default=None),
+            waits_for=_wait_reason(shard, members, candidates, {each.node_id for each in awaited}),
+        )
+
+    def _awaited(
+        self,
+        shard: ShardRecord,
+        members: Sequence[MemberRecord],
+        candidates: Candidates,
+        incarnations: IncarnationTable,
+        rules: FailoverRules,
+        now_ms: int,
+        wait_start_ms: int,
+    ) -> Iterator[_AwaitedNode]:
+        """Yield the nodes that may have more data than those that have reported."""
+        end_ms = wait_start_ms + rules.node_timeout_ms
+        in_map = _primary_and_in_sync(shard)
+        end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
+        # The acknowledged writes are on the disks of the nodes that had them. (The other reason to wait for
+        # files is that the primary saved all its data on shutdown.)
+        is_fsynced = end is not None and rules.ack_replicas > 0 and rules.fsync_always
+        for member in members:
+            node_id, report = member.node_id, incarnations.get(member.node_id)
+            if report is not None and report.incarnation in candidates.reported:
+                continue
+            if rules.ack_replicas and _may_hold_unique_writes(member, in_map, candidates, incarnations):
+                yield _AwaitedNode(node_id)
+            elif report is not None:
+                began_ms = self._first_seen_ms.setdefault(report.incarnation, now_ms)
+                is_loading = report.is_connected and report not in candidates.pending
+                if report.incarnation in self._hung:
+                    # Its host kills it before this deadline, unless it is running and has only lost its bus
+                    # connection.
+                    yield _AwaitedNode(
+                        node_id, began_ms + (REPLICA_SPARE_TIMEOUTS + 2) * rules.node_timeout_ms
+                    )
+                elif began_ms <= end_ms:
+                    yield _AwaitedNode(node_id, None if is_loading else began_ms + rules.node_timeout_ms)
+            elif node_id in in_map and (
+                is_fsynced or (end is not None and end.is_persisted and node_id == end.incarnation.node_id)
+            ):
+                yield _AwaitedNode(node_id)
+            elif node_id in in_map or not incarnations.is_host_down(member.host_id):
+                yield _AwaitedNode(node_id, end_ms)
+
+
+def _has_running_replicas(
+    shard: ShardRecord, members: Sequence[MemberRecord], incarnations: IncarnationTable
+) -> bool:
+    """Whether the shard has a running replica, up to date or not, that a crashing command could reach
+    next.
+    """
+    reports = (incarnations.get(member.node_id) for member in members if member.node_id != shard.primary_id)
+    return any(report is not None and report.is_connected for report in reports)
+
+
+def _hung_replicas(
+    shard: ShardRecord, candidates: Candidates, incarnations: IncarnationTable, known: Container[Incarnation]
+) -> frozenset[Incarnation]:
+    """Return the unresponsive members of the in-sync set.
+
+    A member in `known` stays in the result until it has reported its offset, because its heartbeat may resume
+    before the report arrives.
+    """
+    reports = (
+        incarnations.get(incarnation.node_id)
+        for incarnation in shard.in_sync_set
+        if incarnation not in candidates.reported
+    )
+    return frozenset(
+        each.incarnation
+        for each in reports
+        if each is not None
+        and each.incarnation in shard.in_sync_set
+        and (each.is_unresponsive or each.incarnation in known)
+    )
+
+
+def _primary_and_in_sync(shard: ShardRecord) -> dict[NodeId, Incarnation]:
+    """Return the primary and the members of the in-sync set, by node id."""
+    return {
+        incarnation.node_id: incarnation
+        for incarnation in (shard.primary, *shard.in_sync_set)
+        if incarnation is not None
+    }
+
+
+def _has_in_sync_candidate(shard: ShardRecord, candidates: Candidates) -> bool:
+    """Whether the old primary's node or an in-sync node has reported. Any node qualifies if the cluster map
+    names no primary incarnation.
+    """
+    in_map = _primary_and_in_sync(shard)
+    return any(shard.primary is None or incarnation.node_id in in_map for incarnation in candidates.reported)
+
+
+def _blocking_barred_replicas(
+    shard: ShardRecord, candidates: Candidates, rules: FailoverRules
+) -> frozenset[Incarnation]:
+    """Return the barred replicas that block the failover because they have more data than every other
+    candidate.
+
+    In eventual mode they block it only while there is no other candidate, such as the restarted primary.
+    """
+    if not candidates.reported.keys() - candidates.barred:
+        return candidates.barred
+    best = candidates.reported[candidates.best(shard)]
+    return frozenset(
+        incarnation
+        for incarnation in candidates.barred
+        if rules.ack_replicas and is_ahead(candidates.reported[incarnation], best)
+    )
+
+
+def _may_hold_unique_writes(
+    member: MemberRecord,
+    in_map: Mapping[NodeId, Incarnation],
+    candidates: Candidates,
+    incarnations: IncarnationTable,
+) -> bool:
+    """Whether this node may be alive and hold acknowledged writes that no other node has."""
+    if (incarnation := in_map.get(member.node_id)) is not None:
+        return incarnations.may_be_alive(incarnation, member.host_id)
+    # If the whole in-sync set is gone, a former member may have on disk the writes that the set had in
+    # memory.
+    has_in_sync_report = any(
+        in_map.get(incarnation.node_id) == incarnation for incarnation in candidates.reported
+    )
+    return not has_in_sync_report and not incarnations.is_reporting(member.host_id)
+
+
+def _wait_reason(
+    shard: ShardRecord, members: Sequence[MemberRecord], candidates: Candidates, awaited: Container[NodeId]
+) -> str:
+    """Describe what the failover is waiting for, for display."""
+    names = display_names(members)
+    pending = [
+        report.incarnation.node_id for report in candidates.pending if report.incarnation.node_id in awaited
+    ]
+    if pending:
+        return f"the replication offsets of {', '.join(names[node_id] for node_id in pending)}"
+    missing = [name for node_id, name in names.items() if node_id in awaited]
+    return (
+        f"the data files of {', '.join(missing) or names.get(shard.primary_id, 'its primary')} to be loaded"
+    )
+
+
+def _barred_wait_reason(
+    shard: ShardRecord, members: Sequence[MemberRecord], barred: Iterable[Incarnation]
+) -> str:
+    """Describe the wait of a shard whose most advanced replicas are barred from automatic promotion."""
+    names = display_names(members)
+    barred_names = ", ".join(sorted(names[incarnation.node_id] for incarnation in barred))
+    return (
+        f"{names.get(shard.primary_id, 'its primary')}, because cluster-replica-no-failover prevents promoting "
+        f"{barred_names}"
+    )
+
+
+def _promote_best(shard: ShardRecord, candidates: Candidates, rules: FailoverRules) -> Decision:
+    best = candidates.best(shard)
+    change = PromotePrimary(
+        shard_id=shard.shard_id,
+        entry_version=shard.entry_version,
+        incarnation=best,
+        in_sync_set=candidates.initial_in_sync_set(best, rules),
+    )
+    return Decision(
+        change=change,
+        offsets={incarnation.node_id: data.offset for incarnation, data in candidates.reported.items()},
+    )
+
+
+def _backoff_ms(early_crashes: int) -> int:
+    return min(BACKOFF_FIRST_MS << (early_crashes - 1), BACKOFF_MAX_MS) if early_crashes else 0

@@ -1,0 +1,134 @@
+"""Maintains a shard's in-sync set while its primary is alive.
+
+In eventual mode, a replica joins the set when it is up to date. It is removed after it has lagged for a
+while, but only if the primary was healthy throughout: a hung primary also loses its replication links, and
+that is exactly when the replicas are needed.
+
+In acknowledged mode, a replica is removed only once enough of the others have every acknowledged write. The
+primary reports when that is the case, and until then requires acknowledgements from both the old and the new
+set. Only members of the set acknowledge writes, so replicas on the primary's host are excluded while other
+hosts have enough. Acknowledged writes then survive the loss of a host.
+"""
+
+from collections.abc import Mapping, Sequence
+
+import attrs
+
+from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.map.changes import ChangeInSyncSet
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation, MemberRecord, ShardRecord
+from pycluster.cluster.messages.incarnations import NodeDirective
+from pycluster.cluster.view import NodeId
+
+
+class InSyncSetTracker:
+    """Tracks which replicas of one shard are lagging, and computes changes to its in-sync set."""
+
+    def __init__(self) -> None:
+        self._lagging_since_ms: dict[Incarnation, int] = {}
+
+    def decide(
+        self,
+        shard: ShardRecord,
+        incarnations: IncarnationTable,
+        members: Sequence[MemberRecord],
+        *,
+        ack_replicas: int,
+        lag_timeout_ms: int,
+        now_ms: int,
+        leaving: NodeId | None = None,
+    ) -> ChangeInSyncSet | NodeDirective | None:
+        """Return the next change or directive needed to bring the in-sync set up to date, if any.
+
+        Args:
+            shard: The shard's entry in the latest cluster map. Its primary must be alive.
+            incarnations: The reported state of all incarnations.
+            members: The nodes of the shard.
+            ack_replicas: The number of replicas that must acknowledge a write; 0 in eventual mode.
+            lag_timeout_ms: How long a replica may lag or be disconnected before it is removed.
+            now_ms: The monotonic time.
+            leaving: A node to remove from the set as soon as that is safe.
+        """
+        up_to_date = {
+            report.incarnation
+            for report in incarnations.up_to_date_replicas(shard, members)
+            if report.incarnation.node_id != leaving
+        }
+        lagging = [incarnation for incarnation in shard.in_sync_set if incarnation not in up_to_date]
+        hosts = {member.node_id: member.host_id for member in members}
+        primary_report = None if shard.primary is None else incarnations.live_report(shard.primary)
+        if primary_report is None or primary_report.is_unresponsive:
+            self._lagging_since_ms.clear()
+        self._lagging_since_ms = {
+            incarnation: self._lagging_since_ms.get(incarnation, now_ms) for incarnation in lagging
+        }
+        replaced = {incarnation.node_id for incarnation in up_to_date}
+        retained = {
+            incarnation
+            for incarnation in lagging
+            if incarnation.node_id not in (*replaced, leaving)
+            and now_ms - self._lagging_since_ms[incarnation] < lag_timeout_ms
+        }
+        if ack_replicas and len(up_to_date) >= ack_replicas:
+            # An exited incarnation cannot acknowledge writes, and enough other replicas remain.
+            retained = {
+                incarnation
+                for incarnation in retained
+                if incarnations.may_be_alive(incarnation, hosts[incarnation.node_id])
+            }
+        desired = tuple(sorted(_prefer_remote(up_to_date | retained, hosts, shard, ack_replicas)))
+        if desired == shard.in_sync_set:
+            return None
+        change = ChangeInSyncSet(
+            shard_id=shard.shard_id, entry_version=shard.entry_version, in_sync_set=desired
+        )
+        if leaving is not None and not shard.holds_data:
+            # The shard has no acknowledged write to protect, so the set may shrink below `ack_replicas`.
+            staying = tuple(
+                incarnation for incarnation in shard.in_sync_set if incarnation.node_id != leaving
+            )
+            return None if staying == shard.in_sync_set else attrs.evolve(change, in_sync_set=staying)
+        # A set too small to acknowledge writes may belong to a new primary that holds the only copy of
+        # earlier acknowledged writes. A replica must receive those writes before it joins.
+        is_enough = len(shard.in_sync_set) >= ack_replicas
+        if not ack_replicas or (is_enough and set(desired) >= set(shard.in_sync_set)):
+            return change
+        if len(desired) < ack_replicas or shard.primary is None:
+            return None
+        proposed_ids = tuple(incarnation.run_id for incarnation in desired)
+        primary_state = None if primary_report is None else primary_report.data
+        # Earlier releases do not report which entry version their reply refers to (it is 0).
+        if (
+            primary_state is not None
+            and primary_state.caught_up_set == proposed_ids
+            and primary_state.entry_version in (0, shard.entry_version)
+        ):
+            return change
+        return NodeDirective(incarnation=shard.primary, proposed_in_sync_set=proposed_ids)
+
+    def next_deadline_ms(self, lag_timeout_ms: int) -> int | None:
+        """Return when the first lagging replica becomes due for removal."""
+        first_ms = min(self._lagging_since_ms.values(), default=None)
+        return None if first_ms is None else first_ms + lag_timeout_ms
+
+
+def is_colocated_standby(cluster_map: ClusterMap, member: MemberRecord) -> bool:
+    """Whether a member may be up to date yet excluded from the in-sync set, because it shares the primary's
+    host and replicas on other hosts acknowledge the writes.
+    """
+    shard = cluster_map.shards_by_id[member.shard_id]
+    hosts = {cluster_map.members_by_id[incarnation.node_id].host_id for incarnation in shard.in_sync_set}
+    primary_host = cluster_map.members_by_id[shard.primary_id].host_id
+    return bool(hosts) and member.host_id == primary_host not in hosts
+
+
+def _prefer_remote(
+    incarnations: set[Incarnation], hosts: Mapping[NodeId, HostId], shard: ShardRecord, ack_replicas: int
+) -> set[Incarnation]:
+    """Return the incarnations that should acknowledge writes: those not on the primary's host, if there are
+    enough.
+    """
+    others = {
+        incarnation for incarnation in incarnations if hosts[incarnation.node_id] != hosts[shard.primary_id]
+    }
+    return others if ack_replicas and len(others) >= ack_replicas else incarnations

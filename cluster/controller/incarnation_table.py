@@ -1,0 +1,150 @@
+"""The coordinator's table of all incarnations, built from host reports and the hosts' lease state."""
+
+from collections.abc import Iterable
+
+import attrs
+
+from pycluster.cluster.map.cluster_map import HostId, Incarnation, MemberRecord, ShardRecord
+from pycluster.cluster.messages.incarnations import FinalPosition, IncarnationReport
+from pycluster.cluster.messages.peers import HostReport
+from pycluster.cluster.replication_position import is_up_to_date
+from pycluster.cluster.rules import FailoverRules
+from pycluster.cluster.view import NodeId
+
+
+@attrs.define
+class _HostEntry:
+    seq: int
+    incarnations: dict[NodeId, IncarnationReport]
+    exited: frozenset[Incarnation]
+    ack_replicas: int | None = None
+    fsync_always: bool | None = None
+
+
+class IncarnationTable:
+    """The latest report from every host, indexed by node."""
+
+    def __init__(self) -> None:
+        self._hosts: dict[HostId, _HostEntry] = {}
+        self._by_node: dict[NodeId, tuple[HostId, IncarnationReport]] = {}
+        self._primary_reports: dict[NodeId, IncarnationReport] = {}
+        """Each node's last report as a primary, which lists its up-to-date replicas."""
+        self._final_positions: dict[NodeId, FinalPosition] = {}
+        """The last final position reported for each node. It is kept here because a restarted bus
+        forgets it.
+        """
+        self.lease_expired: frozenset[HostId] = frozenset()
+        """Fenced hosts whose last lease has expired, so that their primaries can no longer accept writes."""
+        self.unreachable: frozenset[HostId] = frozenset()
+        """Hosts that a quorum of voters has had no contact with for the node timeout."""
+
+    def handle_report(self, host_id: HostId, report: HostReport) -> set[NodeId]:
+        """Record a host's report unless it is stale. Return the nodes whose state it changes."""
+        known = self._hosts.get(host_id, _HostEntry(-1, {}, frozenset()))
+        if report.seq <= known.seq:
+            return set()
+        incarnations = {each.incarnation.node_id: each for each in report.incarnations}
+        exited = frozenset(report.exited)
+        for node_id in known.incarnations.keys() - incarnations.keys():
+            self._by_node.pop(node_id, None)
+        self._hosts[host_id] = _HostEntry(
+            report.seq,
+            incarnations,
+            exited,
+            ack_replicas=report.ack_replicas,
+            fsync_always=report.fsync_always,
+        )
+        self._final_positions.update({end.incarnation.node_id: end for end in report.final_positions})
+        self._primary_reports.update(
+            {
+                node_id: each
+                for node_id, each in incarnations.items()
+                if each.data and each.data.up_to_date_replicas is not None
+            }
+        )
+        self._by_node.update({node_id: (host_id, each) for node_id, each in incarnations.items()})
+        nodes = known.incarnations.keys() | incarnations.keys()
+        changed = {
+            node_id for node_id in nodes if known.incarnations.get(node_id) != incarnations.get(node_id)
+        }
+        return changed | {incarnation.node_id for incarnation in exited ^ known.exited}
+
+    def latest_seq(self, host_id: HostId) -> int:
+        """Return the highest sequence number among this host's reports."""
+        return self._hosts[host_id].seq
+
+    def get(self, node_id: NodeId) -> IncarnationReport | None:
+        """Return the report on a node's current incarnation, or None if there is none or its host is
+        unreachable.
+        """
+        host_id, report = self._by_node.get(node_id, ("", None))
+        return None if self.is_host_down(host_id) else report
+
+    def rules_of(self, host_id: HostId, rules: FailoverRules) -> FailoverRules:
+        """Return `rules` with the host's own durability settings substituted, if the host has reported
+        them.
+        """
+        known = self._hosts.get(host_id)
+        if known is None or known.ack_replicas is None or known.fsync_always is None:
+            return rules
+        return attrs.evolve(rules, ack_replicas=known.ack_replicas, fsync_always=known.fsync_always)
+
+    def live_report(self, incarnation: Incarnation) -> IncarnationReport | None:
+        """Return the report on exactly this incarnation, if it is alive and connected to its bus."""
+        report = self.get(incarnation.node_id)
+        return (
+            report
+            if report is not None and report.incarnation == incarnation and report.is_connected
+            else None
+        )
+
+    def up_to_date_replicas(
+        self, shard: ShardRecord, members: Iterable[MemberRecord]
+    ) -> list[IncarnationReport]:
+        """Return the replicas among `members` that are currently up to date."""
+        primary = self.get(shard.primary_id)
+        reports = (self.get(member.node_id) for member in members if member.node_id != shard.primary_id)
+        return [each for each in reports if each is not None and is_up_to_date(each, shard.primary, primary)]
+
+    def final_position_of(self, incarnation: Incarnation) -> FinalPosition | None:
+        """Return an incarnation's final stream position, or None if it is alive or the position is
+        unknown.
+        """
+        end = self._final_positions.get(incarnation.node_id)
+        return end if end is not None and end.incarnation == incarnation else None
+
+    def was_last_up_to_date(self, replica: Incarnation, primary: Incarnation) -> bool:
+        """Whether a replica was up to date in the last report of a primary, whose host may since have been
+        lost.
+        """
+        last_report = self._primary_reports.get(primary.node_id)
+        up_to_date = (
+            last_report.data.up_to_date_replicas
+            if last_report is not None and last_report.incarnation == primary and last_report.data
+            else None
+        )
+        return up_to_date is None or replica.run_id in up_to_date
+
+    def may_accept_writes(self, incarnation: Incarnation, host_id: HostId) -> bool:
+        """Whether an incarnation may still accept writes: it is not known to have exited, and its host's
+        lease is not known to have expired.
+        """
+        return host_id not in self.lease_expired and self.may_be_alive(incarnation, host_id)
+
+    def is_reporting(self, host_id: HostId) -> bool:
+        """Whether a host has sent a report and is reachable."""
+        return host_id in self._hosts and not self.is_host_down(host_id)
+
+    def is_host_down(self, host_id: HostId) -> bool:
+        """Whether a host is unreachable, or is fenced with an expired lease."""
+        return host_id in self.unreachable or host_id in self.lease_expired
+
+    def may_be_alive(self, incarnation: Incarnation, host_id: HostId) -> bool:
+        """Whether an incarnation may still hold its data in memory, because it is not known to have
+        exited.
+        """
+        known = self._hosts.get(host_id)
+        if known is None:
+            return True
+        current = known.incarnations.get(incarnation.node_id)
+        return incarnation not in known.exited and (current is None or current.incarnation == incarnation)

@@ -1,0 +1,256 @@
+"""Live, atomic migration of slots and their keys from one shard to another.
+
+The source primary sends all keys and then streams every change. When the backlog is small, it pauses writes
+to these slots only. Once the target has caught up, a single cluster map version transfers the slots. Until
+then they belong to the source: after any earlier failure the source still has all the data, and the target
+discards what it received when the import is removed from the map.
+"""
+
+import attrs
+
+from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.map.changes import Change, apply_changes
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.slot_changes import (
+    AbortImport,
+    BeginImport,
+    CompleteImport,
+    ResumeImportSource,
+)
+from pycluster.cluster.messages.incarnations import ExportDirective, ExportReport
+from pycluster.cluster.slots import SlotRange, are_within, normalize_ranges
+from pycluster.cluster.view import ShardId, SlotImport
+
+CUTOVER_BYTES = 64 * 1024
+"""Writes are paused for the cutover once the backlog is at most this size, under a millisecond of
+transfer.
+"""
+
+CUTOVER_BYTES_MAX = 1024 * 1024
+CUTOVER_WAIT_MS = 500
+"""If heavy writes keep the backlog above `CUTOVER_BYTES` for this long, the threshold rises to
+`CUTOVER_BYTES_MAX`. The pause then lasts a few milliseconds.
+"""
+
+PAUSE_TIMEOUT_MS = 1_000
+"""The longest time for which writes may be paused. They resume if the target has not caught up by then."""
+
+PAUSES_MAX = 6
+"""The migration fails after this many unsuccessful pauses. The delay between pauses doubles each time."""
+
+RETRY_MS = 1_000
+"""The delay after a failure before the slots are sent again."""
+
+FAILURES_MAX = 5
+OOM_PREFIX = "OOM"
+"""The error prefix with which a target that is out of memory rejects a write. Retrying would not help."""
+
+STALL_TIMEOUT_MS = 60_000
+"""The migration fails after this long without progress."""
+
+RESEND_MS = 250
+"""A change or directive that has had no effect for this long is sent again."""
+
+CANCELLED = "the migration was cancelled"
+TOO_BUSY = "the target cannot keep up with the writes to these slots"
+NO_TARGET_REPLICA = "the target has no in-sync replica"
+
+
+@attrs.frozen(kw_only=True)
+class MigrationStep:
+    """The change to propose and the directive to send now, and the latest time for the next check."""
+
+    change: Change | None = None
+    directive: ExportDirective | None = None
+    wake_ms: int | None = None
+
+
+@attrs.define(kw_only=True, eq=False)
+class Migration:
+    """One requested slot migration. It has finished when `has_succeeded` or `problem` is set.
+
+    Attributes:
+        source, target: The two shards. Either may fail over during the migration.
+        slots: Normalized ranges, all owned by the source.
+        last_progress_ms: The time of the last progress; initially the time of the request.
+        report: The source primary's latest export report, or None until the export has started.
+    """
+
+    source: ShardId
+    target: ShardId
+    slots: tuple[SlotRange, ...] = attrs.field(converter=normalize_ranges)
+    last_progress_ms: int
+    has_succeeded: bool = False
+    problem: str = ""
+    report: ExportReport | None = None
+    _is_cancelled: bool = False
+    _not_before_ms: int = 0
+    _keys_sent_ms: int | None = None
+    """When the source finished sending the keys and began streaming only changes."""
+    _paused_ms: int | None = None
+    _pauses: int = 0
+    _failed_imports: set[int] = attrs.field(factory=set)
+    _last_problem: str = ""
+
+    @property
+    def is_done(self) -> bool:
+        """Whether the migration has succeeded or failed."""
+        return self.has_succeeded or bool(self.problem)
+
+    def cancel(self) -> None:
+        """Cancel the migration. This has no effect if the slots have already moved."""
+        self._is_cancelled = True
+
+    def decide(
+        self,
+        cluster_map: ClusterMap,
+        incarnations: IncarnationTable,
+        *,
+        is_stable: bool,
+        has_replica: bool,
+        now_ms: int,
+    ) -> MigrationStep:
+        """Advance the migration by one step.
+
+        Args:
+            cluster_map: The latest committed cluster map.
+            incarnations: The reported state of all incarnations.
+            is_stable: Neither shard has a failover or switchover in progress.
+            has_replica: The target has an in-sync replica, or cannot get one. Otherwise the cutover waits: the
+                source deletes its keys afterwards, which would leave the data in a single process.
+            now_ms: The monotonic time.
+        """
+        source, target = cluster_map.shards_by_id.get(self.source), cluster_map.shards_by_id.get(self.target)
+        if source is None or target is None:
+            return self._fail("the source or target shard no longer exists")
+        if not self.slots:
+            return self._fail("there are no slots to migrate")
+        if source is not target and are_within(self.slots, target.slots):
+            self.has_succeeded = True
+            return MigrationStep()
+        slot_import = next((each for each in target.imports if each.source == self.source), None)
+        should_abort = (
+            now_ms - self.last_progress_ms >= STALL_TIMEOUT_MS
+            or self._pauses >= PAUSES_MAX
+            or len(self._failed_imports) >= FAILURES_MAX
+            or OOM_PREFIX in self._last_problem
+        )
+        # An import of different slots is left over from an abandoned request, and is aborted too.
+        if slot_import is not None and (
+            self._is_cancelled or should_abort or slot_import.slots != self.slots
+        ):
+            return self._abort_import(slot_import, now_ms)
+        if self._is_cancelled or should_abort:
+            return self._fail(
+                CANCELLED if self._is_cancelled else self._last_problem or "the migration made no progress"
+            )
+        if not are_within(self.slots, source.slots):
+            return self._fail("the source shard does not own all of the slots")
+        if not is_stable:
+            self._last_problem = "the source or target shard has no primary"
+        if slot_import is not None:
+            is_ready = is_stable and has_replica
+            if is_stable and not has_replica:
+                self._last_problem = NO_TARGET_REPLICA
+            return self._advance_import(
+                slot_import, cluster_map, incarnations, is_ready=is_ready, now_ms=now_ms
+            )
+        self.report = self._keys_sent_ms = self._paused_ms = None
+        if now_ms < self._not_before_ms:
+            return MigrationStep(wake_ms=now_ms + RESEND_MS)
+        return (
+            self._begin(cluster_map, incarnations, now_ms)
+            if is_stable
+            else MigrationStep(wake_ms=now_ms + RESEND_MS)
+        )
+
+    def _begin(self, cluster_map: ClusterMap, incarnations: IncarnationTable, now_ms: int) -> MigrationStep:
+        source, target = cluster_map.shards_by_id[self.source], cluster_map.shards_by_id[self.target]
+        for shard, role in ((source, "source"), (target, "target")):
+            report = None if shard.primary is None else incarnations.live_report(shard.primary)
+            if report is None or report.data is None:
+                self._last_problem = f"the primary of the {role} shard is down"
+                return MigrationStep(wake_ms=now_ms + RESEND_MS)
+            if not report.data.supports_migration:
+                return self._fail(
+                    f"the primary of the {role} shard runs an older version that cannot migrate slots; "
+                    "upgrade it first"
+                )
+        begin = BeginImport(shard_id=self.target, source=self.source, slots=self.slots)
+        _, rejected = apply_changes(cluster_map, [begin])
+        if rejected:
+            return self._fail(rejected[0][1])
+        return MigrationStep(change=begin, wake_ms=now_ms + RESEND_MS)
+
+    def _advance_import(
+        self,
+        slot_import: SlotImport,
+        cluster_map: ClusterMap,
+        incarnations: IncarnationTable,
+        *,
+        is_ready: bool,
+        now_ms: int,
+    ) -> MigrationStep:
+        """Advance an import that is in the cluster map, which implies that neither primary has changed."""
+        source, target = cluster_map.shards_by_id[self.source], cluster_map.shards_by_id[self.target]
+        assert source.primary is not None, "an import is removed when its source loses its primary"
+        export = ExportDirective(
+            incarnation=source.primary,
+            import_id=slot_import.import_id,
+            slots=slot_import.slots,
+            target=target.primary_id,
+        )
+        source_report = incarnations.live_report(source.primary)
+        report = None if source_report is None or source_report.data is None else source_report.data.export
+        if report is None or report.import_id != slot_import.import_id:
+            return MigrationStep(directive=export, wake_ms=now_ms + RESEND_MS)
+        if self.report is None or _progress_of(report) != _progress_of(self.report):
+            self.last_progress_ms = now_ms
+        self.report = report
+        if report.problem:
+            self._last_problem = report.problem
+            self._failed_imports.add(slot_import.import_id)
+            return self._abort_import(slot_import, now_ms)
+        is_paused = report.pause_version == slot_import.pause_version
+        if is_paused and report.is_caught_up and is_ready:
+            move = CompleteImport(
+                shard_id=self.target, import_id=slot_import.import_id, pause_version=slot_import.pause_version
+            )
+            return MigrationStep(change=move, wake_ms=now_ms + RESEND_MS)
+        if self._paused_ms is None:
+            if not self._is_ready_for_cutover(report, now_ms) or not is_ready or now_ms < self._not_before_ms:
+                return MigrationStep(wake_ms=now_ms + RESEND_MS)
+            self._paused_ms = now_ms
+        if now_ms >= self._paused_ms + PAUSE_TIMEOUT_MS:
+            self._paused_ms, self._not_before_ms = None, now_ms + (PAUSE_TIMEOUT_MS << self._pauses)
+            self._pauses += 1
+            self._last_problem = TOO_BUSY
+            end = ResumeImportSource(shard_id=self.target, import_id=slot_import.import_id)
+            return MigrationStep(change=end, wake_ms=now_ms + RESEND_MS)
+        directive = None if is_paused else attrs.evolve(export, pause_version=slot_import.pause_version)
+        return MigrationStep(
+            directive=directive, wake_ms=min(self._paused_ms + PAUSE_TIMEOUT_MS, now_ms + RESEND_MS)
+        )
+
+    def _is_ready_for_cutover(self, report: ExportReport, now_ms: int) -> bool:
+        """Whether the backlog is small enough to pause writes for the cutover."""
+        if report.keys_sent < report.keys_total:
+            self._keys_sent_ms = None
+            return False
+        if self._keys_sent_ms is None:
+            self._keys_sent_ms = now_ms
+        has_waited = now_ms >= self._keys_sent_ms + CUTOVER_WAIT_MS
+        return report.bytes_behind <= (CUTOVER_BYTES_MAX if has_waited else CUTOVER_BYTES)
+
+    def _abort_import(self, slot_import: SlotImport, now_ms: int) -> MigrationStep:
+        self._not_before_ms = now_ms + RETRY_MS
+        drop = AbortImport(shard_id=self.target, import_id=slot_import.import_id)
+        return MigrationStep(change=drop, wake_ms=now_ms + RESEND_MS)
+
+    def _fail(self, problem: str) -> MigrationStep:
+        self.problem = problem
+        return MigrationStep()
+
+
+def _progress_of(report: ExportReport) -> tuple[int, int, int]:
+    return report.import_id, report.keys_sent, report.bytes_behind

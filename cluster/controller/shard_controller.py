@@ -1,0 +1,292 @@
+"""The controller for one shard: ensures that the shard has a primary and maintains its in-sync set."""
+
+from collections.abc import Mapping
+
+import attrs
+
+from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED
+from pycluster.cluster.controller.failover import Decision, Failover
+from pycluster.cluster.controller.hung_nodes import spared_wait_reason
+from pycluster.cluster.controller.in_sync_set import InSyncSetTracker
+from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.controller.partition_failover import PartitionFailover
+from pycluster.cluster.controller.replica_move import MOVE_TIMEOUT_MS, ReplicaMove
+from pycluster.cluster.controller.switchover import SWITCHOVER_TIMEOUT_MS, Switchover, SwitchoverOutcome
+from pycluster.cluster.controller.write_errors import WriteErrorMonitor
+from pycluster.cluster.map.changes import Change, PromotePrimary
+from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation, ShardRecord
+from pycluster.cluster.messages.incarnations import NodeDirective
+from pycluster.cluster.rules import FailoverRules
+from pycluster.cluster.view import NodeId, ShardId
+
+RESEND_MS = 250
+"""A directive that has had no effect for this long is sent again."""
+
+
+@attrs.frozen(kw_only=True)
+class PrimaryChange:
+    """A change of a shard's primary, as recorded for the failover history.
+
+    Attributes:
+        old_primary: The previous primary, or None if the shard had none.
+        offsets: The offsets of the candidates that were compared.
+        began_ms: When the shard lost its primary, or when the switchover began.
+        is_cold_start: All processes of the shard had been stopped.
+        is_partitioned: The previous primary was alive, but its replicas could not reach it.
+    """
+
+    shard_id: ShardId
+    old_primary: Incarnation | None
+    new_primary: Incarnation
+    is_planned: bool
+    offsets: Mapping[NodeId, int]
+    began_ms: int
+    decided_ms: int
+    is_cold_start: bool = False
+    is_partitioned: bool = False
+
+
+@attrs.define
+class ShardController:
+    """The coordinator's in-memory state for one shard, including the operations in progress.
+
+    Attributes:
+        wake_ms: When to reconcile the shard again even if no event occurs; None for never.
+        waits_for: What the shard is waiting for before it can accept writes; empty if it is writable.
+        vacant_since_ms: When the shard lost its primary; None while it has one.
+        proposed_change: The most recently proposed primary change.
+        last_live_primary: The last primary that was observed alive.
+    """
+
+    failover: Failover = attrs.field(factory=Failover)
+    in_sync_set: InSyncSetTracker = attrs.field(factory=InSyncSetTracker)
+    write_errors: WriteErrorMonitor = attrs.field(factory=WriteErrorMonitor)
+    partition: PartitionFailover = attrs.field(factory=PartitionFailover)
+    switchover: Switchover | None = None
+    move: ReplicaMove | None = None
+    wake_ms: int | None = None
+    waits_for: str = ""
+    vacant_since_ms: int | None = None
+    proposed_change: PrimaryChange | None = None
+    last_live_primary: Incarnation | None = None
+
+    @property
+    def is_stable(self) -> bool:
+        """Whether the shard has a primary and no failover or switchover in progress."""
+        return self.switchover is None and not self.waits_for
+
+    def begin_handover(
+        self, shard: ShardRecord | None, target: NodeId | None, *, is_forced: bool, now_ms: int
+    ) -> Switchover:
+        """Start a switchover, or return the one that is already in progress."""
+        if self.switchover is None:
+            self.switchover = Switchover(
+                old_primary=None if shard is None else shard.primary,
+                target=target,
+                deadline_ms=now_ms + SWITCHOVER_TIMEOUT_MS,
+                is_forced=is_forced,
+            )
+        self.switchover.is_forced |= is_forced
+        return self.switchover
+
+    def begin_move(self, node_id: NodeId, shard_id: ShardId | None, *, now_ms: int) -> ReplicaMove:
+        """Start moving a replica out of this shard. The move fails if another one is in progress."""
+        move = ReplicaMove(node_id=node_id, shard_id=shard_id, deadline_ms=now_ms + MOVE_TIMEOUT_MS)
+        if self.move is None:
+            self.move = move
+        else:
+            move.problem = "another replica is already being moved out of this shard"
+        return move
+
+    def abort_requests(self) -> None:
+        """Fail the pending switchover and replica move because this host is no longer the coordinator."""
+        if self.switchover is not None:
+            self.switchover.outcome = SwitchoverOutcome.REPLACED
+        if self.move is not None:
+            self.move.problem = COORDINATOR_CHANGED
+
+    def handle_new_primary(self, primary: Incarnation | None) -> PrimaryChange | None:
+        """Handle a committed change of primary. Return its record if this controller proposed it."""
+        proposed, self.proposed_change, self.vacant_since_ms = self.proposed_change, None, None
+        return proposed if proposed is not None and proposed.new_primary == primary else None
+
+    def reconcile(
+        self,
+        shard: ShardRecord,
+        cluster_map: ClusterMap,
+        incarnations: IncarnationTable,
+        rules: FailoverRules,
+        *,
+        now_ms: int,
+    ) -> tuple[list[Change], tuple[NodeDirective, ...]]:
+        """Reconcile the shard. Return the map changes to propose and the directives to send."""
+        changes: list[Change] = []
+        probes: tuple[NodeDirective, ...] = ()
+        primary = shard.primary
+        primary_host = cluster_map.members_by_id[shard.primary_id].host_id
+        rules = incarnations.rules_of(primary_host, rules)
+        if primary is None or not incarnations.may_accept_writes(primary, primary_host):
+            decision = self._advance_failover(shard, cluster_map, incarnations, rules, now_ms)
+        else:
+            self.failover.handle_primary_alive(shard, now_ms=now_ms)
+            self.last_live_primary = primary if incarnations.live_report(primary) else self.last_live_primary
+            members, primary_report = (
+                cluster_map.members_by_shard[shard.shard_id],
+                incarnations.get(primary.node_id),
+            )
+            is_spared = primary_report is not None and primary_report.is_spared
+            self.waits_for = spared_wait_reason(shard, members, incarnations) if is_spared else ""
+            if self.switchover is None and self.partition.began_ms(shard) is None:
+                probes = self.partition.watch(shard, members, incarnations, rules, now_ms=now_ms)
+            decision = self._reconcile_with_primary(
+                shard, primary, cluster_map, incarnations, rules, changes, now_ms
+            )
+        if decision.change is not None:
+            changes.append(decision.change)
+            self.proposed_change = self._primary_change(
+                shard, decision.change, decision, incarnations, now_ms
+            )
+        self.wake_ms = decision.wake_ms
+        if decision.directives:
+            self.wake_ms = min(now_ms + RESEND_MS, decision.wake_ms or now_ms + RESEND_MS)
+        if self.switchover is not None and self.switchover.outcome is not None:
+            # The in-sync set and the probes were not maintained during the switchover.
+            self.switchover, self.wake_ms = None, now_ms + RESEND_MS
+        # Only the latest directive for an incarnation is delivered, and a probe has the lowest priority.
+        busy = {directive.incarnation for directive in decision.directives}
+        return changes, (*decision.directives, *(probe for probe in probes if probe.incarnation not in busy))
+
+    def _primary_change(
+        self,
+        shard: ShardRecord,
+        change: PromotePrimary,
+        decision: Decision,
+        incarnations: IncarnationTable,
+        now_ms: int,
+    ) -> PrimaryChange:
+        began_ms = now_ms if self.switchover is None else self.switchover.deadline_ms - SWITCHOVER_TIMEOUT_MS
+        partition_ms = self.partition.began_ms(shard) if self.vacant_since_ms is None else None
+        began_ms = began_ms if partition_ms is None else partition_ms
+        return PrimaryChange(
+            shard_id=shard.shard_id,
+            old_primary=shard.primary,
+            new_primary=change.incarnation,
+            is_planned=self.vacant_since_ms is None and partition_ms is None,
+            offsets=decision.offsets,
+            began_ms=began_ms if self.vacant_since_ms is None else self.vacant_since_ms,
+            decided_ms=now_ms,
+            is_cold_start=self.last_live_primary != shard.primary
+            and not any(map(incarnations.live_report, shard.in_sync_set)),
+            is_partitioned=partition_ms is not None,
+        )
+
+    def _advance_failover(
+        self,
+        shard: ShardRecord,
+        cluster_map: ClusterMap,
+        incarnations: IncarnationTable,
+        rules: FailoverRules,
+        now_ms: int,
+    ) -> Decision:
+        """Advance the failover of a shard whose primary can no longer accept writes."""
+        rules = self._failover_rules(rules)
+        members = cluster_map.members_by_shard[shard.shard_id]
+        decision = self.failover.decide(shard, members, incarnations, rules, now_ms=now_ms)
+        self.waits_for = (
+            spared_wait_reason(shard, members, incarnations) or decision.waits_for or "a new primary"
+        )
+        if self.move is not None:
+            self.move.problem, self.move = SwitchoverOutcome.PRIMARY_DOWN.value, None
+        self.vacant_since_ms = now_ms if self.vacant_since_ms is None else self.vacant_since_ms
+        return decision
+
+    def _failover_rules(self, rules: FailoverRules) -> FailoverRules:
+        """Return the rules for a failover. A pending forced switchover relaxes them; any other switchover
+        fails.
+        """
+        if self.switchover is None:
+            return rules
+        if self.switchover.is_forced:
+            return attrs.evolve(
+                rules, ack_replicas=0, fsync_always=False, node_timeout_ms=0, accepts_loss=True
+            )
+        self.switchover.outcome = SwitchoverOutcome.PRIMARY_DOWN
+        return rules
+
+    def _reconcile_with_primary(
+        self,
+        shard: ShardRecord,
+        primary: Incarnation,
+        cluster_map: ClusterMap,
+        incarnations: IncarnationTable,
+        rules: FailoverRules,
+        changes: list[Change],
+        now_ms: int,
+    ) -> Decision:
+        """Advance pending operations and maintain the in-sync set of a shard that has a working primary."""
+        members = cluster_map.members_by_shard[shard.shard_id]
+        if self.partition.began_ms(shard) is not None:
+            self.waits_for = "a failover, as the replicas cannot reach the primary"
+            return self.partition.decide(shard, members, incarnations, rules, now_ms=now_ms)
+        if self.switchover is None and self.write_errors.is_due(shard, members, incarnations, now_ms=now_ms):
+            self.begin_handover(shard, None, is_forced=False, now_ms=now_ms)
+        if self.switchover is not None:
+            return self.switchover.decide(shard, members, incarnations, now_ms=now_ms)
+        if _has_fenced_nodes(shard, cluster_map, incarnations):
+            # A switchover or failover was abandoned. Commit the same primary again to release the fenced
+            # nodes.
+            return Decision(
+                change=PromotePrimary(
+                    shard_id=shard.shard_id,
+                    entry_version=shard.entry_version,
+                    incarnation=primary,
+                    in_sync_set=shard.in_sync_set,
+                )
+            )
+        leaving = None
+        if self.move is not None:
+            if (change := self.move.decide(shard, cluster_map, incarnations, now_ms=now_ms)) is not None:
+                changes.append(change)
+                return Decision(wake_ms=now_ms + RESEND_MS)
+            leaving = self.move.node_id if self.move.can_leave(shard, cluster_map, incarnations) else None
+            if self.move.is_done:
+                self.move = leaving = None
+        # Longer than it takes to detect that the primary's host is unreachable, which also breaks replication
+        # links.
+        lag_timeout_ms = rules.node_timeout_ms * 3 // 2
+        action = self.in_sync_set.decide(
+            shard,
+            incarnations,
+            members,
+            ack_replicas=rules.ack_replicas,
+            lag_timeout_ms=lag_timeout_ms,
+            now_ms=now_ms,
+            leaving=leaving,
+        )
+        deadlines = (
+            self.in_sync_set.next_deadline_ms(lag_timeout_ms),
+            self.write_errors.next_deadline_ms(),
+            self.partition.next_deadline_ms(),
+        )
+        wake_ms = min((each for each in deadlines if each is not None), default=None)
+        if self.move is not None:
+            wake_ms = now_ms + RESEND_MS
+        if wake_ms is not None and wake_ms <= now_ms:
+            wake_ms = now_ms + RESEND_MS
+        if isinstance(action, NodeDirective):
+            return Decision(directives=(action,), wake_ms=wake_ms)
+        if action is not None:
+            changes.append(action)
+        return Decision(wake_ms=wake_ms)
+
+
+def _has_fenced_nodes(shard: ShardRecord, cluster_map: ClusterMap, incarnations: IncarnationTable) -> bool:
+    """Whether any node is paused or fenced at the current version of this shard's entry."""
+    reports = (incarnations.get(member.node_id) for member in cluster_map.members_by_shard[shard.shard_id])
+    return any(
+        report is not None
+        and report.is_connected
+        and report.data is not None
+        and shard.entry_version in (report.data.fence_version, report.data.pause_version)
+        for report in reports
+    )

@@ -1,0 +1,184 @@
+"""Switchover (planned failover): the primary pauses writes, a replica reaches its offset and is promoted.
+
+No writes are lost in either mode. A paused primary resumes only when a later cluster map names it, never on a
+timeout. If no replica catches up in time, the old primary is committed again.
+"""
+
+import enum
+from collections.abc import Sequence
+
+import attrs
+
+from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED
+from pycluster.cluster.controller.failover import Decision
+from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.map.changes import PromotePrimary
+from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
+from pycluster.cluster.messages.incarnations import IncarnationReport, NodeDirective
+from pycluster.cluster.view import NodeId
+
+SWITCHOVER_TIMEOUT_MS = 5_000
+"""The longest time for which writes may be paused. A replica that needs longer to catch up is not
+promoted.
+"""
+
+
+CANDIDATE_WAIT_MS = 1_000
+"""How long to wait for a member of the in-sync set to be up to date again, for example after a failover."""
+
+
+class SwitchoverOutcome(enum.Enum):
+    """The result of a switchover. Values other than `DONE` are sent to the requester as the error text, and
+    nodes compare some of them, so they must stay stable across releases.
+    """
+
+    DONE = "done"
+    NO_REPLICA = "no replica of this shard has all data and is connected"
+    BARRED = "cluster-replica-no-failover prevents the automatic promotion of this shard's replicas"
+    LOADING = "the replica is still loading its files"
+    REFUSES_WRITES = "the replica would refuse writes"
+    TIMED_OUT = "no replica caught up in time"
+    PRIMARY_DOWN = "the primary is down"
+    REPLACED = COORDINATOR_CHANGED
+
+
+@attrs.define(kw_only=True)
+class Switchover:
+    """One switchover of a shard.
+
+    Attributes:
+        old_primary: The incarnation that is primary when the switchover starts.
+        target: The node to promote, or None for the first replica that catches up.
+        is_forced: If the primary is down, promote the best available replica even if that loses data.
+    """
+
+    old_primary: Incarnation | None
+    target: NodeId | None
+    deadline_ms: int
+    is_forced: bool = False
+    outcome: SwitchoverOutcome | None = None
+
+    _candidates: frozenset[Incarnation] | None = attrs.field(default=None, init=False)
+    """The replicas that were up to date at the start. They are remembered because a fenced replica stops
+    replicating and would no longer qualify.
+    """
+
+    def decide(
+        self,
+        shard: ShardRecord,
+        members: Sequence[MemberRecord],
+        incarnations: IncarnationTable,
+        *,
+        now_ms: int,
+    ) -> Decision:
+        """Advance the switchover by one step. Sets :attr:`outcome` once it has finished."""
+        primary = shard.primary
+        if primary is None or primary != self.old_primary:
+            is_done = shard.primary_id == self.target if self.target else shard.primary is not None
+            self.outcome = SwitchoverOutcome.DONE if is_done else SwitchoverOutcome.PRIMARY_DOWN
+            return Decision()
+        primary_report = incarnations.live_report(primary)
+        if primary_report is None:
+            return Decision(waits_for="its primary to exit")
+        is_paused = (
+            primary_report.data is not None and primary_report.data.pause_version == shard.entry_version
+        )
+        if self._candidates is None:
+            up_to_date = [
+                report.incarnation
+                for report in incarnations.up_to_date_replicas(shard, members)
+                if report.data is not None and self._is_promotable(report)
+            ]
+            candidate_deadline_ms = self.deadline_ms - SWITCHOVER_TIMEOUT_MS + CANDIDATE_WAIT_MS
+            if (
+                not up_to_date
+                and now_ms < candidate_deadline_ms
+                and self._expects_candidate(shard, incarnations)
+            ):
+                # The primary keeps accepting writes until there is a candidate.
+                return Decision(wake_ms=candidate_deadline_ms)
+            self._candidates = frozenset(up_to_date)
+        candidates = [
+            report
+            for incarnation in sorted(self._candidates)
+            if (report := incarnations.live_report(incarnation)) is not None
+        ]
+        # A replica reports again, with its offset, whether it could accept writes.
+        replicas = [report for report in candidates if not _refuses_writes(report)]
+        if not replicas and _refuses_writes(primary_report):
+            # The current primary refuses writes too, so such a replica is no worse.
+            replicas = candidates
+        if not replicas or now_ms >= self.deadline_ms:
+            failure = (
+                SwitchoverOutcome.REFUSES_WRITES
+                if candidates
+                else self._no_candidate_outcome(shard, members, incarnations)
+            )
+            self.outcome = SwitchoverOutcome.TIMED_OUT if replicas else failure
+            # The new entry version also releases the fenced replicas.
+            return Decision(change=_promote(shard, primary, shard.in_sync_set)) if is_paused else Decision()
+        if not is_paused or primary_report.data is None:
+            directive = NodeDirective(incarnation=primary, pause_version=shard.entry_version)
+            return Decision(directives=(directive,), wake_ms=self.deadline_ms)
+        offset = primary_report.data.offset
+        caught_up = [report for report in replicas if _has_reached(report, shard.entry_version, offset)]
+        if caught_up:
+            best = caught_up[0].incarnation
+            in_sync = (primary, *(report.incarnation for report in caught_up[1:]))
+            offsets = {report.incarnation.node_id: report.data.offset for report in replicas if report.data}
+            return Decision(change=_promote(shard, best, in_sync), offsets=offsets)
+        directives = tuple(
+            NodeDirective(
+                incarnation=report.incarnation, fence_version=shard.entry_version, until_offset=offset
+            )
+            for report in replicas
+            if report.data is not None and report.data.fence_version != shard.entry_version
+        )
+        return Decision(directives=directives, wake_ms=self.deadline_ms, waits_for="a replica to catch up")
+
+    def _expects_candidate(self, shard: ShardRecord, incarnations: IncarnationTable) -> bool:
+        """Whether the in-sync set has a live, promotable replica, even if it has not yet reconnected to the
+        primary.
+        """
+        replicas = (incarnations.live_report(incarnation) for incarnation in shard.in_sync_set)
+        return any(replica is not None and self._is_promotable(replica) for replica in replicas)
+
+    def _no_candidate_outcome(
+        self, shard: ShardRecord, members: Sequence[MemberRecord], incarnations: IncarnationTable
+    ) -> SwitchoverOutcome:
+        if self.target is None and any(incarnations.up_to_date_replicas(shard, members)):
+            return SwitchoverOutcome.BARRED
+        reports = [incarnations.get(each.node_id) for each in members if self.target in (None, each.node_id)]
+        # A node without a data report is a loading replica: the primary has finished loading by now.
+        is_loading = any(each is not None and each.is_connected and each.data is None for each in reports)
+        return SwitchoverOutcome.LOADING if is_loading else SwitchoverOutcome.NO_REPLICA
+
+    def _is_promotable(self, replica: IncarnationReport) -> bool:
+        """Whether a replica is the requested target or, without a target, allows automatic promotion."""
+        if self.target is not None:
+            return self.target == replica.incarnation.node_id
+        return replica.data is None or not replica.data.no_failover
+
+
+def _refuses_writes(report: IncarnationReport) -> bool:
+    """Whether an incarnation refuses writes, or would refuse them as primary."""
+    return report.data is not None and bool(report.data.write_error)
+
+
+def _has_reached(report: IncarnationReport, fence_version: int, offset: int) -> bool:
+    return (
+        report.data is not None
+        and report.data.fence_version == fence_version
+        and report.data.offset >= offset
+    )
+
+
+def _promote(
+    shard: ShardRecord, incarnation: Incarnation, in_sync_set: tuple[Incarnation, ...]
+) -> PromotePrimary:
+    return PromotePrimary(
+        shard_id=shard.shard_id,
+        entry_version=shard.entry_version,
+        incarnation=incarnation,
+        in_sync_set=tuple(in_sync_set),
+    )

@@ -1,0 +1,129 @@
+"""Combines the cluster map with node health to build the view that nodes and clients see."""
+
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+
+import attrs
+
+from pycluster.cluster.controller.node_health import LocalNodeState
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord, MemberRecord, ShardRecord
+from pycluster.cluster.messages.local import ShardWait
+from pycluster.cluster.messages.peers import NodeGossip
+from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeRecord, Role, ShardId
+
+NO_WAITS: Mapping[ShardId, str] = MappingProxyType({})
+
+RecordCache = dict[NodeId, tuple[tuple[object, ...], NodeRecord]]
+"""A cache of the previous view's node records, each stored with the inputs that it was built from."""
+
+
+def build_view(
+    cluster_map: ClusterMap,
+    node_states: Mapping[NodeId, LocalNodeState | NodeGossip],
+    *,
+    version: int,
+    waits: Mapping[ShardId, str] = NO_WAITS,
+    records: RecordCache | None = None,
+    host_id: HostId | None = None,
+) -> ClusterView:
+    """Build the view of a cluster map.
+
+    Args:
+        cluster_map: The cluster map, which determines roles and slot ownership.
+        node_states: The health of each node, where known.
+        version: The view's own version, which also advances when only health changes.
+        waits: For each shard that cannot accept writes, what it is waiting for.
+        records: The record cache, updated in place. Unchanged records are reused, because most updates affect
+            a single node.
+        host_id: The host whose nodes receive the view. Nodes of other hosts that bind a wildcard address are
+            listed under their host's bus address.
+    """
+    records = {} if records is None else records
+    nodes: list[NodeRecord] = []
+    for member in cluster_map.members:
+        shard, node_state = (
+            cluster_map.shards_by_id[member.shard_id],
+            node_states.get(member.node_id, _UNKNOWN),
+        )
+        waits_for, host = waits.get(member.shard_id, ""), cluster_map.hosts_by_id[member.host_id]
+        inputs = (
+            member,
+            host,
+            shard,
+            node_state.health,
+            node_state.link,
+            node_state.run_id,
+            node_state.changed_unix_ms,
+            node_state.announced,
+            waits_for,
+        )
+        cached = records.get(member.node_id)
+        if cached is None or cached[0] != inputs:
+            addressed = _with_address(member, host, is_local=member.host_id == host_id)
+            records[member.node_id] = cached = (inputs, _record(addressed, shard, node_state, waits_for))
+        nodes.append(cached[1])
+    if len(records) > len(nodes):
+        for node_id in records.keys() - cluster_map.members_by_id.keys():
+            del records[node_id]
+    return ClusterView(
+        cluster_id=cluster_map.cluster_id,
+        version=version,
+        current_epoch=cluster_map.version,
+        nodes=tuple(nodes),
+    )
+
+
+def unavailable_shards(cluster_map: ClusterMap, waits: Mapping[ShardId, str]) -> Iterator[ShardWait]:
+    """Yield the shards that cannot accept writes, except those with neither slots nor a plain port."""
+    for shard_id, waits_for in waits.items():
+        shard = cluster_map.shards_by_id[shard_id]
+        if shard.slots or shard.plain_port:
+            yield ShardWait(slots=shard.slots, waits_for=waits_for, plain_port=shard.plain_port)
+
+
+_UNKNOWN = LocalNodeState(node_id="")
+"""A placeholder for a node that no host has reported yet."""
+
+
+def _with_address(member: MemberRecord, host: HostRecord, *, is_local: bool) -> MemberRecord:
+    """Return `member` with its host's bus address filled in. The host of a single-host cluster has none."""
+    if not host.bus_port:
+        return member
+    addressed = attrs.evolve(member, bus_host=host.bus_host, bus_port=host.bus_port)
+    return (
+        attrs.evolve(addressed, host=host.bus_host)
+        if member.host in WILDCARD_HOSTS and not is_local
+        else addressed
+    )
+
+
+def _record(
+    member: MemberRecord, shard: ShardRecord, node_state: LocalNodeState | NodeGossip, waits_for: str
+) -> NodeRecord:
+    is_primary = member.node_id == shard.primary_id
+    return NodeRecord(
+        node_id=member.node_id,
+        shard_id=member.shard_id,
+        name=member.name,
+        host=member.host,
+        port=member.port,
+        bus_host=member.bus_host,
+        bus_port=member.bus_port,
+        role=Role.PRIMARY if is_primary else Role.REPLICA,
+        config_epoch=shard.config_epoch if is_primary else 0,
+        slots=shard.slots if is_primary else (),
+        health=node_state.health,
+        link=node_state.link,
+        run_id=shard.primary_run_id if is_primary else node_state.run_id,
+        changed_unix_ms=node_state.changed_unix_ms,
+        announced=node_state.announced,
+        entry_version=shard.entry_version,
+        waits_for=waits_for if is_primary else "",
+        plain_port=shard.plain_port,
+        imports=shard.imports if is_primary else (),
+        open_slots=shard.open_slots if is_primary else (),
+        is_in_sync=any(
+            (incarnation.node_id, incarnation.run_id) == (member.node_id, node_state.run_id)
+            for incarnation in shard.in_sync_set
+        ),
+    )

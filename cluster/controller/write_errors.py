@@ -1,0 +1,66 @@
+"""Triggers a switchover from a primary that refuses writes (a full disk, for example) to a healthy
+replica.
+"""
+
+from collections.abc import Iterable
+
+import attrs
+
+from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
+from pycluster.cluster.messages.incarnations import IncarnationReport
+
+SETTLE_MS = 2_000
+"""How long the primary must refuse writes first. This gives nodes on the same disk time to detect the fault
+too.
+"""
+
+COOLDOWN_MS = 30_000
+"""The minimum interval between such switchovers, because every replica's disk may be nearly full."""
+
+
+@attrs.define
+class WriteErrorMonitor:
+    """Decides when a shard should switch over because its primary refuses writes."""
+
+    _refusing: Incarnation | None = None
+    _due_ms: int | None = None
+    _not_before_ms: int = 0
+
+    def is_due(
+        self,
+        shard: ShardRecord,
+        members: Iterable[MemberRecord],
+        incarnations: IncarnationTable,
+        *,
+        now_ms: int,
+    ) -> bool:
+        """Whether a switchover should start now. If True, the caller must start it."""
+        primary_report = None if shard.primary is None else incarnations.live_report(shard.primary)
+        can_switch = (
+            primary_report is not None
+            and _refuses_writes(primary_report)
+            and any(map(_is_promotable, incarnations.up_to_date_replicas(shard, members)))
+        )
+        if not can_switch:
+            self._refusing = self._due_ms = None
+            return False
+        if self._due_ms is None or self._refusing != shard.primary:
+            self._refusing = shard.primary
+            self._due_ms = max(now_ms + SETTLE_MS, self._not_before_ms)
+        if now_ms < self._due_ms:
+            return False
+        self._due_ms, self._not_before_ms = None, now_ms + COOLDOWN_MS
+        return True
+
+    def next_deadline_ms(self) -> int | None:
+        """Return when :meth:`is_due` will become true if nothing changes."""
+        return self._due_ms
+
+
+def _refuses_writes(report: IncarnationReport) -> bool:
+    return report.data is not None and bool(report.data.write_error)
+
+
+def _is_promotable(replica: IncarnationReport) -> bool:
+    return replica.data is not None and not (replica.data.write_error or replica.data.no_failover)

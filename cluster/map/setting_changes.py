@@ -1,0 +1,43 @@
+"""The cluster map change that updates the cluster-wide settings."""
+
+from collections.abc import Mapping
+
+import attrs
+
+from pycluster.cluster.map.changes import ChangeRejectedError
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
+from pycluster.cluster.view import is_counter
+
+SETTINGS_CONFLICT = "somebody else has changed settings just now: look at them, and try again"
+
+
+@attrs.frozen(kw_only=True)
+class ChangeSettings:
+    """Set or unset cluster-wide settings.
+
+    Attributes:
+        since: The settings version that the change was computed and validated against.
+        given: The values to set, by Redis name.
+        taken_back: The names of the settings to unset.
+    """
+
+    since: int = attrs.field(validator=is_counter)
+    given: Mapping[str, str] = attrs.field(factory=dict)
+    taken_back: tuple[str, ...] = ()
+
+    def apply(self, draft: ClusterMap) -> ClusterMap:
+        if draft.settings.version != self.since:
+            raise ChangeRejectedError(SETTINGS_CONFLICT)
+        entries = {each.name: each for each in draft.settings.entries}
+        if missing := [name for name in self.taken_back if name not in entries]:
+            raise ChangeRejectedError(f"{missing[0]} is not set as a cluster-wide setting")
+        entries |= {
+            name: ClusterSetting(name=name, value=value, version=draft.version)
+            for name, value in self.given.items()
+        }
+        remaining = tuple(entries[name] for name in sorted(entries) if name not in self.taken_back)
+        try:
+            return attrs.evolve(draft, settings=ClusterSettings(version=draft.version, entries=remaining))
+        except ValueError as exc:
+            raise ChangeRejectedError(str(exc)) from exc

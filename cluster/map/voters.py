@@ -1,0 +1,88 @@
+"""Chooses the voters: one, three or five hosts, depending on the size of the cluster."""
+
+import attrs
+
+from pycluster.cluster.map.changes import ChangeVoter, LeaveJointQuorum
+from pycluster.cluster.map.cluster_map import VOTERS_MAX, ClusterMap, HostId
+
+CHECK_INTERVAL_MS = 1_200
+JOINT_QUORUM_RETRY_MS = 250
+"""The time within which a map version is normally committed. `LeaveJointQuorum` is proposed again after it."""
+RESPONSIVE_WITHIN_MS = 1_000
+"""Only a host that has responded within this time can be made a voter."""
+REPLACE_AFTER_MS = 60_000
+"""A voter that has not responded for this long is replaced, if another host is available."""
+
+
+def desired_voter_count(hosts_count: int) -> int:
+    """Return the number of voters for a cluster of `hosts_count` hosts.
+
+    The number is always odd: two or four voters tolerate no more failures than one or three.
+    """
+    return min(hosts_count - (hosts_count + 1) % 2, VOTERS_MAX)
+
+
+@attrs.define
+class VoterSelector:
+    """Chooses the voters on the coordinator, from the hosts that respond to it."""
+
+    _last_contact_ms: dict[HostId, int] = attrs.field(factory=dict)
+    _next_check_ms: int = 0
+    _next_leave_joint_ms: int = 0
+
+    def record_contact(self, host_id: HostId, *, now_ms: int) -> None:
+        """Record that a host has responded."""
+        self._last_contact_ms[host_id] = now_ms
+
+    def unresponsive_hosts(self, cluster_map: ClusterMap, *, now_ms: int) -> set[HostId]:
+        """Return the hosts that have not responded recently. They may follow another coordinator, or none."""
+        return {
+            host.host_id
+            for host in cluster_map.hosts
+            if now_ms - self._last_contact_ms.get(host.host_id, now_ms - RESPONSIVE_WITHIN_MS - 1)
+            > RESPONSIVE_WITHIN_MS
+        }
+
+    def decide(
+        self, cluster_map: ClusterMap, host_id: HostId, *, now_ms: int
+    ) -> ChangeVoter | LeaveJointQuorum | None:
+        """Return the next single change towards the desired set of voters, if any.
+
+        Args:
+            cluster_map: The committed cluster map.
+            host_id: The coordinator, which remains a voter.
+            now_ms: The monotonic time.
+        """
+        voters = cluster_map.voters
+        if cluster_map.previous_voters != voters and now_ms >= self._next_leave_joint_ms:
+            # Leave the joint quorum at once: until then, a commit may need the vote of a removed or failing
+            # host.
+            self._next_leave_joint_ms = now_ms + JOINT_QUORUM_RETRY_MS
+            return LeaveJointQuorum()
+        if now_ms < self._next_check_ms:
+            return None
+        self._next_check_ms = now_ms + CHECK_INTERVAL_MS
+        # For a host that has not responded in this coordinator's term, count the silence from the first
+        # check.
+        silent_ms = {
+            host.host_id: now_ms
+            - self._last_contact_ms.setdefault(host.host_id, now_ms - RESPONSIVE_WITHIN_MS - 1)
+            for host in cluster_map.hosts
+        }
+        silent_ms[host_id] = 0
+        candidates = [
+            host.host_id
+            for host in cluster_map.hosts
+            if host.host_id not in voters
+            and not host.is_fenced
+            and silent_ms[host.host_id] <= RESPONSIVE_WITHIN_MS
+        ]
+        # Remove the voter that has been unreachable the longest, and the coordinator last.
+        leaving = max(voters, key=lambda voter: (voter != host_id, silent_ms[voter], voter))
+        missing = desired_voter_count(len(cluster_map.hosts)) - len(voters)
+        if missing < 0 or (missing == 0 and candidates and silent_ms[leaving] >= REPLACE_AFTER_MS):
+            return ChangeVoter(host_id=leaving, is_voter=False)
+        # Growing from one voter to three passes through two, so start only if the third host is available.
+        if missing > 0 and len(candidates) >= missing:
+            return ChangeVoter(host_id=candidates[0], is_voter=True)
+        return None

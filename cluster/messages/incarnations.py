@@ -1,0 +1,272 @@
+"""The messages between a node's incarnation and the coordinator, forwarded by the buses of their hosts."""
+
+import attrs
+
+from pycluster.cluster.map.cluster_map import Incarnation, RunId
+from pycluster.cluster.messages.local import message_class
+from pycluster.cluster.replication_position import ReplicationPosition
+from pycluster.cluster.slots import SlotRange
+from pycluster.cluster.view import NodeId, ShardId, is_counter, is_hex_id, is_host, is_port
+from pycluster.cluster.wire import LATER, wire_names
+
+
+@wire_names(import_id="number", pause_version="pause", is_caught_up="is_level")
+@attrs.frozen(kw_only=True)
+class ExportReport:
+    """The progress of a primary that is sending slots to another shard.
+
+    Attributes:
+        import_id: The id of the corresponding import in the cluster map.
+        keys_total, keys_sent: Equal once all keys have been sent and only changes follow.
+        bytes_behind: The backlog that the target has not applied yet.
+        pause_version: The map version for which writes to these slots are paused; 0 if they are not paused.
+        is_caught_up: Writes are paused and the target has caught up.
+        problem: The error that stopped the export; empty if there is none.
+    """
+
+    import_id: int = attrs.field(validator=is_counter)
+    keys_total: int = attrs.field(default=0, validator=is_counter)
+    keys_sent: int = attrs.field(default=0, validator=is_counter)
+    bytes_behind: int = attrs.field(default=0, validator=is_counter)
+    pause_version: int = attrs.field(default=0, validator=is_counter)
+    is_caught_up: bool = False
+    problem: str = ""
+
+
+@wire_names(round="number")
+@attrs.frozen(kw_only=True)
+class ProbeReport:
+    """The other nodes of its shard that a node could and could not connect to in the probe round `round`."""
+
+    round: int = attrs.field(validator=is_counter)
+    reachable: tuple[NodeId, ...] = ()
+    unreachable: tuple[NodeId, ...] = ()
+
+
+@wire_names(
+    upstream_run_id="follows",
+    replication_id="history",
+    fence_version="seal",
+    pause_version="pause",
+    caught_up_set="copies",
+    supports_migration="moves_slots",
+    up_to_date_replicas="counting",
+    write_error="refuses",
+)
+@attrs.frozen(kw_only=True)
+class ReplicationState:
+    """The replication state that an incarnation reports about itself.
+
+    Attributes:
+        upstream_run_id: The run id of the primary that it has fully synced with and is replicating from, or None.
+        replication_id: The replication id that `offset` refers to.
+        offset: The number of bytes of the replication stream that it has applied.
+        keys_count: The number of keys that it holds.
+        written_unix_ms: When its data was last current: the time at which its replication link ended, or at
+            which the files that it loaded were written. None if neither is known.
+        fence_version: The shard entry version at which it was fenced and reported its offset. It accepts nothing from
+            its primary until there is a later version.
+        pause_version: The shard entry version at which it was directed to pause writes.
+        caught_up_set: A proposed in-sync set in which enough replicas now have every write that this primary has
+            acknowledged, so that the set can be committed.
+        supports_migration: It supports exporting and importing slots.
+        export: The progress of its slot export, if there is one.
+        entry_version: The shard entry version that it has applied; 0 if not reported.
+        data_version: The latest shard entry version in which it was the primary or had all of the primary's
+            data. The data files record it too. 0 if unknown.
+        up_to_date_replicas: For a primary, the replicas that have everything it had `COUNTS_WITHIN_MS` ago. None if not
+            reported, as in earlier releases.
+        write_error: The reason why it would refuse writes as a primary, such as a full disk; empty if none.
+        no_failover: As a replica, it may only be promoted manually.
+        is_syncing: It is receiving a full sync.
+        probe: The result of its latest probe round; None if it has not probed.
+    """
+
+    upstream_run_id: RunId | None = None
+    replication_id: str = ""
+    offset: int = attrs.field(default=0, validator=is_counter)
+    keys_count: int = attrs.field(default=0, validator=is_counter)
+    written_unix_ms: int | None = None
+    fence_version: int = attrs.field(default=0, validator=is_counter)
+    pause_version: int = attrs.field(default=0, validator=is_counter)
+    caught_up_set: tuple[RunId, ...] = ()
+    supports_migration: bool = attrs.field(default=False, metadata={LATER: True})
+    export: ExportReport | None = attrs.field(default=None, metadata={LATER: True})
+    entry_version: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
+    data_version: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
+    up_to_date_replicas: tuple[RunId, ...] | None = attrs.field(default=None, metadata={LATER: True})
+    write_error: str = attrs.field(default="", metadata={LATER: True})
+    no_failover: bool = attrs.field(default=False, metadata={LATER: True})
+    is_syncing: bool = attrs.field(default=False, metadata={LATER: True})
+    probe: ProbeReport | None = attrs.field(default=None, metadata={LATER: True})
+
+    @property
+    def position(self) -> ReplicationPosition:
+        """The replication position of the data."""
+        return ReplicationPosition(
+            version=self.data_version, replication_id=self.replication_id, offset=self.offset
+        )
+
+
+@wire_names(
+    incarnation="run", replication_id="history", up_to_date_offset="counted_offset", is_persisted="is_kept"
+)
+@attrs.frozen(kw_only=True)
+class FinalPosition:
+    """The final position of the replication stream of an incarnation that has exited.
+
+    Attributes:
+        replication_id: The replication id that the offsets refer to; empty if it was never reported.
+        offset: The offset at exit.
+        up_to_date_offset: The offset `COUNTS_WITHIN_MS` earlier. A replica below it is not up to date.
+        is_persisted: It shut down cleanly and saved all its data to a file that the next incarnation loads.
+    """
+
+    incarnation: Incarnation
+    replication_id: str = ""
+    offset: int = attrs.field(validator=is_counter)
+    up_to_date_offset: int = attrs.field(validator=is_counter)
+    is_persisted: bool = False
+
+
+@wire_names(incarnation="run", is_unresponsive="is_silent")
+@attrs.frozen(kw_only=True)
+class IncarnationReport:
+    """A bus's report on the current incarnation of a node, including its address for clients.
+
+    Attributes:
+        is_unresponsive: The bus has seen no recent heartbeat.
+        is_spared: The process is hung, but the bus keeps it alive to preserve its data.
+        data: Its replication state; None until it has loaded its files.
+    """
+
+    incarnation: Incarnation
+    host: str = attrs.field(default="", validator=is_host)
+    port: int = attrs.field(default=0, validator=is_port)
+    is_connected: bool
+    is_unresponsive: bool = False
+    is_spared: bool = attrs.field(default=False, metadata={LATER: True})
+    data: ReplicationState | None = None
+
+
+@message_class
+@attrs.frozen(kw_only=True)
+class ReplicationStateUpdate:
+    """A node's report of its current replication state to its bus."""
+
+    wire_name = "NodeData"
+
+    data: ReplicationState
+
+
+@message_class
+@wire_names(is_persisted="is_kept")
+@attrs.frozen(kw_only=True)
+class CleanShutdown:
+    """A node's last message to its bus: it has stopped accepting writes and is shutting down cleanly.
+
+    `is_persisted` means that all its data is saved in a file, so a failover should wait for its next incarnation.
+    """
+
+    wire_name = "EndsInOrder"
+
+    offset: int = attrs.field(validator=is_counter)
+    is_persisted: bool
+
+
+@message_class
+@wire_names(request_id="number", promote_self="to_me")
+@attrs.frozen(kw_only=True)
+class SwitchoverRequest:
+    """A node's request for a switchover of its shard: to itself, or to any replica if `promote_self` is false.
+
+    `is_forced` accepts the loss of acknowledged writes if there is no other way.
+    """
+
+    wire_name = "HandoverRequest"
+
+    request_id: int = attrs.field(validator=is_counter)
+    promote_self: bool
+    is_forced: bool = False
+
+
+@message_class
+@wire_names(request_id="number", creates_shard="begins")
+@attrs.frozen(kw_only=True)
+class MoveRequest:
+    """A replica's request to move to another shard or, if `creates_shard` is set, to a new shard without slots."""
+
+    wire_name = "MoveRequest"
+
+    request_id: int = attrs.field(validator=is_counter)
+    shard_id: ShardId = attrs.field(validator=is_hex_id)
+    creates_shard: bool = attrs.field(default=False, metadata={LATER: True})
+
+
+@message_class
+@wire_names(request_id="number")
+@attrs.frozen(kw_only=True)
+class SwitchoverReply:
+    """The reply to `SwitchoverRequest` and `MoveRequest`. `problem` is empty on success."""
+
+    wire_name = "HandoverEnded"
+
+    request_id: int = attrs.field(validator=is_counter)
+    problem: str
+
+
+@message_class
+@wire_names(
+    incarnation="run",
+    fence_version="seal",
+    until_offset="reach",
+    pause_version="pause",
+    proposed_in_sync_set="copies",
+)
+@attrs.frozen(kw_only=True)
+class NodeDirective:
+    """A directive from the coordinator to an incarnation. The node replies every time, even to a duplicate.
+
+    Attributes:
+        fence_version: Stop replicating from the primary and report the offset. The value is the shard entry version
+            for which the fence holds; 0 for no fence.
+        until_offset: Apply the fence once this offset is reached; 0 to apply it when no more data arrives.
+        pause_version: Pause writes and report the offset. The value is a shard entry version too.
+        proposed_in_sync_set: A proposed in-sync set. Require enough acknowledgements from these replicas as well, and
+            report when they have every acknowledged write.
+        probe: Try to connect to the shard's other nodes, and report the result under this round number; 0 for
+            no probe. A probe directive has no other field set.
+    """
+
+    wire_name = "Errand"
+
+    incarnation: Incarnation
+    fence_version: int = attrs.field(default=0, validator=is_counter)
+    until_offset: int = attrs.field(default=0, validator=is_counter)
+    pause_version: int = attrs.field(default=0, validator=is_counter)
+    proposed_in_sync_set: tuple[RunId, ...] = ()
+    probe: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
+
+
+@message_class
+@wire_names(incarnation="run", import_id="number", pause_version="pause")
+@attrs.frozen(kw_only=True)
+class ExportDirective:
+    """A directive from the coordinator to a primary to send slots to another shard.
+
+    It applies for as long as the import is in the cluster map. A newer directive replaces an older one.
+
+    Attributes:
+        import_id: The id of the import.
+        slots: The slots to send.
+        target: The node that receives them.
+        pause_version: Pause writes to these slots. The value is the import's `since` version; 0 for no pause yet.
+    """
+
+    wire_name = "ExportErrand"
+
+    incarnation: Incarnation
+    import_id: int = attrs.field(validator=is_counter)
+    slots: tuple[SlotRange, ...]
+    target: NodeId = attrs.field(validator=is_hex_id)
+    pause_version: int = attrs.field(default=0, validator=is_counter)

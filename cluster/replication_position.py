@@ -1,0 +1,69 @@
+"""Replication positions: the only measure by which replicas and data files are compared.
+
+File times, key counts and link state prove nothing. For example, an empty dataset at a later position is
+newer than a full one at an earlier position.
+"""
+
+from typing import TYPE_CHECKING
+
+import attrs
+
+if TYPE_CHECKING:
+    from pycluster.cluster.map.cluster_map import Incarnation
+    from pycluster.cluster.messages.incarnations import IncarnationReport
+
+MAX_REPLICA_LAG_MS = 1_000
+"""A replica is up to date if it has everything that the primary had this long ago. The engine uses the same
+value.
+"""
+
+
+@attrs.frozen(kw_only=True)
+class ReplicationPosition:
+    """A position in a shard's replication history.
+
+    Attributes:
+        version: The latest shard entry version in which this data matched the primary's. It is 0 if unknown,
+            because earlier releases do not record it.
+        replication_id: The replication id that `offset` refers to. Each primary starts a new one.
+        offset: The number of bytes of the replication stream that the data includes.
+    """
+
+    version: int
+    replication_id: str
+    offset: int
+
+    def is_ahead_of(self, other: "ReplicationPosition") -> bool:
+        """Whether this position is ahead of `other`, so that continuing from it loses fewer writes."""
+        if self.replication_id == other.replication_id:
+            return self.offset > other.offset
+        # One primary's stream ends where the next one's begins, so no entry version belongs to both.
+        return (self.version, self.offset) > (other.version, other.offset)
+
+
+def is_up_to_date(
+    replica: "IncarnationReport | None",
+    primary: "Incarnation | None",
+    primary_report: "IncarnationReport | None",
+) -> bool:
+    """Whether a replica is up to date: it replicates from the current primary, which confirms that it keeps
+    up.
+
+    Args:
+        replica: The report on the replica's current incarnation, or None if there is none.
+        primary: The shard's primary incarnation. If None, no replica is up to date.
+        primary_report: The report on the primary. If None, its host is unreachable, and a connected replication link
+            is accepted as sufficient.
+    """
+    if replica is None or primary is None or not replica.is_connected or replica.data is None:
+        return False
+    if replica.data.upstream_run_id != primary.run_id:
+        return False
+    primary_state = (
+        primary_report.data if primary_report is not None and primary_report.incarnation == primary else None
+    )
+    return (
+        primary_state is None
+        or primary_state.up_to_date_replicas is None
+        or replica.incarnation.run_id in primary_state.up_to_date_replicas
+    )

@@ -1,0 +1,174 @@
+"""Coordinates a node's shutdown with the cluster: either a replica is promoted, or the cluster waits for the
+node to restart from its file.
+"""
+
+import json
+import logging
+from math import inf
+from pathlib import Path
+from typing import Any, Protocol
+
+import trio
+
+from pycluster.cluster.controller.switchover import SwitchoverOutcome
+from pycluster.cluster.messages.incarnations import CleanShutdown
+from pycluster.node.file_names import RESTART_NAME
+from pycluster.node.member.bus_link import BUS_DISCONNECTED
+from pycluster.runtime.shutdown_marker import is_cluster_shutdown
+
+log = logging.getLogger(__name__)
+
+SUPERVISOR_RECORD = "supervisor.lock"
+SWITCHOVER_TIMEOUT_S = 8.0
+"""Timeout for a switchover request. The coordinator gives up sooner on its own if it has a quorum."""
+SETTLE_TIMEOUT_S = 5.0
+"""Timeout for a change of primary that is already in progress."""
+REPLICA_SYNC_TIMEOUT_S = 60.0
+"""How long a stopping node keeps serving while a replica syncs. The supervisor's timeout is longer."""
+CATCH_UP_TIMEOUT_S = 2.0
+"""How long a replica may take to catch up after it has loaded its files."""
+RETRY_S = 0.1
+POLL_INTERVAL_S = 0.02
+FULL_STOP_POLLS_MAX = 15
+"""How many times to poll for a full stop before concluding that there is none."""
+
+
+_TRANSIENT_ERRORS = (SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value)
+
+
+class Link(Protocol):
+    """The connection to the bus. See ``BusLink``."""
+
+    async def switch_over(self, *, promote_self: bool) -> str:
+        """Request a switchover."""
+
+    async def leave(self, exit_notice: CleanShutdown) -> None:
+        """Send the exit notice and disconnect."""
+
+
+class ShardState(Protocol):
+    """The node's local copy of its shard's data. See ``ShardState``."""
+
+    changed: trio.Event
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the shard's primary is determined."""
+
+
+class Engine(Protocol):
+    """The subset of the engine API used here. See ``Engine``."""
+
+    def replication(self) -> dict[str, Any]:
+        """Return the replication state."""
+
+    def set_failover_state(self, state: str) -> None:
+        """Set the failover state that INFO reports."""
+
+
+class ShutdownCoordinator:
+    """Coordinates a node's shutdown with its cluster.
+
+    Args:
+        engine: The node's engine.
+        link: The node's connection to the bus.
+        shard_state: The node's local copy of its shard's data.
+        directory: The cluster directory.
+    """
+
+    def __init__(self, engine: Engine, link: Link, shard_state: ShardState, directory: Path) -> None:
+        self._engine = engine
+        self._link = link
+        self._shard_state = shard_state
+        self._directory = directory
+
+    @property
+    def is_cluster_stopping(self) -> bool:
+        """Whether the entire cluster is stopping, in which case only `save` determines what is persisted."""
+        return is_cluster_shutdown(self._directory)
+
+    @property
+    def has_primary(self) -> bool:
+        """Whether the shard's primary is determined."""
+        return self._shard_state.is_settled
+
+    @property
+    def file_name(self) -> str | None:
+        """The file from which the next incarnation loads data that no other node has. None means the regular
+        RDB file.
+        """
+        try:
+            record = json.loads((self._directory / SUPERVISOR_RECORD).read_bytes())
+            return RESTART_NAME if RESTART_NAME in record["formats"] else None
+        except (OSError, ValueError, KeyError, TypeError):
+            # No supervisor is running. Assume that whatever starts the node later runs this version.
+            return RESTART_NAME
+
+    async def switch_over(self, *, wait_for_sync: bool) -> str:
+        """Switch over to a replica. Return an error message, or an empty string on success.
+
+        With ``wait_for_sync``, the node keeps serving while a replica syncs. Writes pause once the replica has
+        nearly caught up.
+        """
+        began_s, last_progress_s, is_waiting = trio.current_time(), -inf, False
+        try:
+            while True:
+                problem = await self._try_switchover()
+                now_s = trio.current_time()
+                if problem == SwitchoverOutcome.LOADING.value or (
+                    problem == SwitchoverOutcome.NO_REPLICA.value and self._is_sending_full_sync
+                ):
+                    last_progress_s = now_s
+                should_retry = problem in _TRANSIENT_ERRORS and now_s < min(
+                    last_progress_s + CATCH_UP_TIMEOUT_S, began_s + REPLICA_SYNC_TIMEOUT_S
+                )
+                if not (wait_for_sync and should_retry) or self.is_cluster_stopping:
+                    return problem
+                if not is_waiting:
+                    is_waiting = True
+                    log.info(
+                        "still serving while a replica syncs, for at most %.0f s", REPLICA_SYNC_TIMEOUT_S
+                    )
+                    # Show in INFO what the shutdown is waiting for.
+                    self._engine.set_failover_state("waiting-for-sync")
+                await trio.sleep(RETRY_S)
+        finally:
+            if is_waiting:
+                self._engine.set_failover_state("no-failover")
+
+    @property
+    def _is_sending_full_sync(self) -> bool:
+        """Whether a replica is receiving a full sync from this node."""
+        return any(replica["state"] != "online" for replica in self._engine.replication()["replicas"])
+
+    async def _try_switchover(self) -> str:
+        """Try one switchover to a replica that has nearly caught up. The result is as for
+        :meth:`switch_over`.
+        """
+        problem = "the switchover request timed out"
+        with trio.move_on_after(SWITCHOVER_TIMEOUT_S):
+            problem = await self._link.switch_over(promote_self=False)
+        if problem == BUS_DISCONNECTED:
+            # In a full stop, the bus may have received its signal before the stop is visible here.
+            for _ in range(FULL_STOP_POLLS_MAX):
+                if self.is_cluster_stopping:
+                    break
+                await trio.sleep(POLL_INTERVAL_S)
+        else:
+            await self.settle()
+        return problem
+
+    async def settle(self) -> None:
+        """Wait for any change of primary in progress to finish."""
+        with trio.move_on_after(SETTLE_TIMEOUT_S):
+            while not (self._shard_state.is_settled or self.is_cluster_stopping):
+                changed = self._shard_state.changed
+                with trio.move_on_after(POLL_INTERVAL_S):
+                    await changed.wait()
+
+    async def leave(self, *, offset: int, is_persisted: bool) -> None:
+        """Report this incarnation's final offset to the bus, and whether its files hold all of its data.
+
+        The node can no longer be promoted afterwards.
+        """
+        await self._link.leave(CleanShutdown(offset=offset, is_persisted=is_persisted))

@@ -1,0 +1,343 @@
+"""This node's copy of its shard's data: reports its replication state and executes the coordinator's
+directives.
+
+Before a new primary is promoted, every in-sync replica reports its offset and is fenced: it accepts nothing
+more from the old primary. In a switchover, the primary first pauses writes. The fence and the pause end only
+when the cluster map has a later version of the shard's entry, never by a timeout.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Protocol
+
+import trio
+
+from pycluster.cluster.map.cluster_map import RunId
+from pycluster.cluster.messages.incarnations import (
+    ExportDirective,
+    ExportReport,
+    NodeDirective,
+    ReplicationState,
+)
+from pycluster.cluster.view import ShardId
+from pycluster.node.process.turns import TurnNotifier
+from pycluster.node.replication.data_origin import Origin
+from pycluster.node.replication.misconf import write_rejection_reason
+from pycluster.node.replication.reachability import Reachability
+from pycluster.runtime import clock
+
+if TYPE_CHECKING:
+    from pycluster.node._engine import PauseReason
+
+log = logging.getLogger(__name__)
+
+NO_FAILOVER = "cluster-replica-no-failover"
+DISK_CHECK_INTERVAL_S = 1.0
+"""How often a node checks for disk write errors. If it has any, another node is soon promoted."""
+STREAM_IDLE_S = 0.02
+"""A replication stream that is idle for this long is considered drained, even without EOF."""
+
+
+class ShardEngine(Protocol):
+    """The subset of the engine API used here. See ``Engine``."""
+
+    def replication(self) -> Mapping[str, Any]:
+        """Return the replication state."""
+
+    def set_shard(self, shard_id: ShardId) -> None:
+        """Set the shard within which setting changes are replicated."""
+
+    def set_data_version(self, version: int, shard_id: ShardId) -> None:
+        """Record that the data is the primary's as of this version of the shard's entry."""
+
+    def dbsize(self) -> int:
+        """Return the number of keys."""
+
+    def config_get(self, pattern: str) -> dict[str, str]:
+        """Return the settings that match a glob pattern."""
+
+    def info(self, *sections: str) -> dict[str, str]:
+        """Return the fields of INFO."""
+
+    def set_in_sync_replicas(self, in_sync_set: Sequence[str], next: Sequence[str] | None = None) -> None:
+        """Set the replicas whose acknowledgements confirm a write."""
+
+    def is_confirmed_by(self, run_ids: Sequence[str]) -> bool:
+        """Return whether enough of these incarnations have every confirmed write."""
+
+    def pause_writes(self, reason: "PauseReason") -> int:
+        """Pause writes and return the replication offset."""
+
+    def resume_writes(self, reason: "PauseReason") -> None:
+        """End the pause for `reason`."""
+
+
+class SlotExporter(Protocol):
+    """Exports slots to another shard. See ``SlotExport``."""
+
+    def handle_directive(self, directive: ExportDirective) -> None:
+        """Handle a directive from the coordinator."""
+
+    def report(self) -> ExportReport | None:
+        """Return the export's progress."""
+
+
+class ReplicationLink(Protocol):
+    """The node's replication link to its primary."""
+
+    @property
+    def linked_run_id(self) -> RunId | None:
+        """The connected primary's run id. Empty if it did not report one, and None if there is no link."""
+
+    def stand_by(self) -> None:
+        """Stop replicating."""
+
+
+class ShardState:
+    """Reports the node's replication state, and executes directives while :meth:`run` is running.
+
+    Args:
+        engine: The node's engine.
+        link: The replication link, which is disconnected when the node is fenced.
+        turns: Used to recheck the engine after each event-loop iteration.
+        origin: Tracks which shard the data came from.
+        written_ms: When the files that the node loads were last modified, or None if there are none.
+        drain_clients: Called before writes are paused, to disconnect clients that cannot be redirected.
+        export: Exports slots to other shards. None on a node without slots.
+    """
+
+    def __init__(
+        self,
+        engine: ShardEngine,
+        link: ReplicationLink,
+        turns: TurnNotifier,
+        origin: Origin,
+        written_ms: int | None = None,
+        drain_clients: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
+        export: SlotExporter | None = None,
+    ) -> None:
+        self._export = export
+        self._drain_clients = drain_clients
+        self._origin = origin
+        self._engine = engine
+        self._link = link
+        self._turns = turns
+        self._written_ms = written_ms
+        self._is_linked = False
+        self._is_loaded = self._is_primary = False
+        self._primary_run_id: RunId | None = None
+        self._entry_version = 0
+        self._shard_id = ""
+        self._in_sync_set: tuple[RunId, ...] = ()
+        self._fence_version = 0
+        self._pause_version = 0
+        self._next_in_sync_set: tuple[RunId, ...] = ()
+        self._directive: NodeDirective | None = None
+        self._directive_received = trio.Event()
+        self.reachability = Reachability()
+        self.changed = trio.Event()
+        """Set, and then replaced, when the result of :meth:`data` may have changed."""
+
+    @property
+    def is_fenced(self) -> bool:
+        """Whether the node is fenced, so that it must not replicate from any primary."""
+        return bool(self._fence_version)
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the shard has a primary and no failover or switchover is in progress."""
+        return self._primary_run_id is not None and not (self._fence_version or self._pause_version)
+
+    def data(self) -> ReplicationState | None:
+        """Return the replication state to report to the bus, or None while files are loading."""
+        if not self._is_loaded:
+            return None
+        state = self._engine.replication()
+        is_syncing, probe = state.get("link") == "loading", self.reachability.report
+        if self._origin.is_foreign:
+            # The data is from another shard, so report no replication position.
+            return ReplicationState(
+                fence_version=self._fence_version,
+                pause_version=self._pause_version,
+                entry_version=self._entry_version,
+                is_syncing=is_syncing,
+                probe=probe,
+            )
+        data_version, history, offset, _ = state["place"]
+        return ReplicationState(
+            upstream_run_id=self._primary_run_id if state.get("link") == "up" else None,
+            replication_id=history,
+            offset=offset,
+            data_version=data_version,
+            keys_count=self._engine.dbsize(),
+            written_unix_ms=self._written_ms,
+            fence_version=self._fence_version,
+            pause_version=self._pause_version,
+            caught_up_set=self._next_in_sync_set,
+            supports_migration=self._export is not None,
+            export=None if self._export is None else self._export.report(),
+            entry_version=self._entry_version,
+            write_error=write_rejection_reason(self._engine),
+            no_failover=self._engine.config_get(NO_FAILOVER)[NO_FAILOVER] == "yes",
+            up_to_date_replicas=tuple(state["counting"]) if state["role"] == "primary" else (),
+            is_syncing=is_syncing,
+            probe=probe,
+        )
+
+    def handle_change(self) -> None:
+        """Report the new state after the replication link went up or down, loading finished or settings
+        changed.
+        """
+        self._update_from_link()
+        self._notify_changed()
+
+    def _update_from_link(self) -> None:
+        is_linked = self._engine.replication().get("link") == "up"
+        # If the link is to an incarnation other than the cluster map's primary, that incarnation has reported
+        # its own data version.
+        is_linked_to_primary = is_linked and self._link.linked_run_id in ("", self._primary_run_id)
+        if self._is_loaded and (self._is_primary or is_linked_to_primary):
+            self._engine.set_data_version(self._entry_version, self._shard_id)
+        if is_linked and not self._is_linked:
+            self._origin.handle_complete_data()
+        if self._is_linked and not is_linked:
+            # The data in memory is now newer than the files that it was loaded from.
+            self._written_ms = clock.unix_ms()
+        self._is_linked = is_linked
+
+    def _notify_changed(self) -> None:
+        self.changed.set()
+        self.changed = trio.Event()
+
+    def handle_directive(self, directive: NodeDirective | ExportDirective) -> None:
+        """Handle a directive from the coordinator. It replaces any pending directive of the same kind."""
+        if isinstance(directive, ExportDirective):
+            if self._export is not None:
+                self._export.handle_directive(directive)
+            return
+        if directive.probe:
+            self.reachability.request(directive.probe)
+            return
+        self._directive = directive
+        self._directive_received.set()
+
+    def handle_entry(
+        self, entry_version: int, primary_run_id: RunId | None, in_sync_set: Sequence[RunId]
+    ) -> None:
+        """Apply the primary, the shard entry's version and the in-sync set from the cluster map."""
+        if (primary_run_id, entry_version, tuple(in_sync_set)) == (
+            self._primary_run_id,
+            self._entry_version,
+            self._in_sync_set,
+        ):
+            return
+        if entry_version > self._entry_version:
+            self._next_in_sync_set = ()
+            self._engine.set_in_sync_replicas(in_sync_set)
+        self._primary_run_id, self._entry_version, self._in_sync_set = (
+            primary_run_id,
+            entry_version,
+            tuple(in_sync_set),
+        )
+        if entry_version > self._fence_version:
+            self._fence_version = 0
+        # Only report: the link may still be to the previous primary. `handle_role` is called after it is
+        # switched.
+        self._notify_changed()
+
+    def handle_role(self, shard_id: ShardId, *, is_primary: bool) -> None:
+        """Record the node's shard and whether it is the primary. Data from any other shard becomes
+        obsolete.
+        """
+        was_foreign, self._is_primary, self._shard_id = self._origin.is_foreign, is_primary, shard_id
+        self._engine.set_shard(shard_id)
+        self._origin.handle_shard(shard_id)
+        if is_primary:
+            self._origin.handle_complete_data()
+        self._update_from_link()
+        if self._origin.is_foreign is not was_foreign:
+            self.handle_change()
+
+    def end_pause(self, entry_version: int) -> None:
+        """Resume or redirect paused clients if the cluster map has a later version of the shard's entry."""
+        if self._pause_version and entry_version > self._pause_version:
+            self._pause_version = 0
+            self._engine.resume_writes("handover")
+
+    async def run(self) -> None:
+        """Execute directives until cancelled. Start this after the node has loaded its files."""
+        self._is_loaded = True
+        self.handle_change()
+        while True:
+            await self._directive_received.wait()
+            self._directive_received = trio.Event()
+            directive, self._directive = self._directive, None
+            if directive is None:
+                continue
+            if directive.proposed_in_sync_set and directive.proposed_in_sync_set != self._next_in_sync_set:
+                await self._extend_in_sync_set(directive.proposed_in_sync_set)
+            if (
+                directive.pause_version
+                and directive.pause_version != self._pause_version
+                and directive.pause_version >= self._entry_version
+            ):
+                await self._drain_clients()
+                # The cluster map may have changed in the meantime.
+                if directive.pause_version >= self._entry_version:
+                    self._pause_version = directive.pause_version
+                    self._engine.pause_writes("handover")
+            if directive.fence_version and directive.fence_version != self._fence_version:
+                await self._drain_stream(directive.until_offset)
+                if (
+                    directive.until_offset
+                    and int(self._engine.replication()["offset"]) < directive.until_offset
+                ):
+                    # The link broke. The next link delivers the rest, and the directive is resent.
+                    continue
+                # The cluster map may have changed in the meantime.
+                if directive.fence_version >= self._entry_version:
+                    self._fence_version = directive.fence_version
+                    self._link.stand_by()
+            self.handle_change()
+
+    async def report_disk_errors(self) -> None:
+        """Report whenever disk errors start or stop blocking writes, until cancelled."""
+        last_reason = ""
+        while True:
+            reason = write_rejection_reason(self._engine)
+            if reason != last_reason:
+                last_reason = reason
+                self.handle_change()
+            await trio.sleep(DISK_CHECK_INTERVAL_S)
+
+    async def _extend_in_sync_set(self, replicas: tuple[RunId, ...]) -> None:
+        """Also require acknowledgements from these replicas, and wait until they have every previously
+        confirmed write.
+        """
+        entry_version = self._entry_version
+        self._engine.set_in_sync_replicas(self._in_sync_set, replicas)
+        await self._turns.wait_until(
+            lambda: (
+                self._engine.is_confirmed_by(replicas)
+                or self._directive is not None
+                or self._entry_version != entry_version
+            )
+        )
+        if self._entry_version == entry_version and self._engine.is_confirmed_by(replicas):
+            self._next_in_sync_set = replicas
+
+    async def _drain_stream(self, until_offset: int) -> None:
+        """Apply the primary's stream up to the offset `until_offset`, or until it is idle if `until_offset` is 0."""
+        offset = -1
+
+        def is_drained() -> bool:
+            state = self._engine.replication()
+            return state.get("link") != "up" or (until_offset > 0 and int(state["offset"]) >= until_offset)
+
+        while not is_drained():
+            current_offset = int(self._engine.replication()["offset"])
+            if current_offset == offset and not until_offset:
+                return
+            offset = current_offset
+            with trio.move_on_after(STREAM_IDLE_S):
+                await self._turns.wait_until(is_drained)

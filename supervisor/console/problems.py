@@ -1,0 +1,40 @@
+"""Describes a cluster's problems in sentences for the console; no I/O."""
+
+from collections.abc import Iterator
+
+from pycluster.cluster.slots import SLOT_COUNT
+from pycluster.supervisor.stats.overview import DOWN, LOADING, OK, SILENT, SYNCING, NodeRow, Overview
+
+_STATES = {
+    DOWN: "is down",
+    SILENT: "is not responding",
+    LOADING: "is loading its data from disk",
+    SYNCING: "is disconnected from its primary or is receiving a full sync",
+}
+
+
+def describe_problems(summary: Overview, *, has_supervisor: bool) -> Iterator[str]:
+    """Yield each problem, most severe first: those that affect clients now, then latent ones."""
+    yield from summary.waits
+    owned = sum(row.slots for row in summary.rows if row.role == "primary")
+    has_slots = any(not row.plain_port for row in summary.rows)
+    if summary.bus_answers and has_slots and owned < SLOT_COUNT:
+        yield f"{SLOT_COUNT - owned} slots have no owner"
+    yield from summary.replication_stalls
+    yield from (_describe_node(row) for row in sorted(summary.rows, key=_is_replica) if row.state != OK)
+    if not summary.bus_answers:
+        yield "this host's bus is not responding: node roles are unknown and failover is unavailable"
+    if not has_supervisor:
+        yield (
+            "no supervisor is running: processes that exit on this host are not restarted until the "
+            "next `pycluster up`"
+        )
+
+
+def _describe_node(row: NodeRow) -> str:
+    state = _STATES.get(row.state)
+    return f"{row.name} {state or row.problem}" + (f" ({row.problem})" if state and row.problem else "")
+
+
+def _is_replica(row: NodeRow) -> bool:
+    return row.role == "replica"

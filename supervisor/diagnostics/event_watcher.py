@@ -1,0 +1,134 @@
+"""Detects cluster events by polling the local files and the other hosts."""
+
+from collections.abc import Sequence
+
+import trio
+
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
+from pycluster.cluster.messages.host_requests import HistoryReply
+from pycluster.files.history import HISTORY_NAME, last_lines, parse_failover_records
+from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.restarts import RESTARTS_NAME, parse_hangs, parse_restarts
+from pycluster.runtime import clock
+from pycluster.supervisor.backups.schedule import Failure, Schedule
+from pycluster.supervisor.diagnostics.events import (
+    ClusterEvent,
+    events_between,
+    failover_event,
+    hang_event,
+    new_primaries,
+    restart_event,
+)
+from pycluster.supervisor.diagnostics.history import query_other_hosts, with_address
+from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, SupervisorError
+
+TAIL_BYTES_MAX = 64 * 1024
+"""How much of each host's history is read; far more than accumulates between two polls."""
+HISTORY_WAIT_MS = 3_000
+"""How long to wait for a failover's history record, which never arrives if its coordinator dies first."""
+REMOTE_TIMEOUT_S = 1.0
+REMOTE_POLL_INTERVAL_MS = 1_000
+"""Polling interval for other hosts."""
+
+
+class EventWatcher:
+    """Returns the events since the previous poll. The first poll returns past events.
+
+    Args:
+        directory: The local cluster directory.
+    """
+
+    def __init__(self, directory: ClusterDirectory) -> None:
+        self._directory = directory
+        self._stamp: tuple[int, int] | None = None
+        self._cluster_map: ClusterMap | None = None
+        self._seen_lines: dict[str, frozenset[str]] = {}
+        self._next_remote_poll_ms = 0
+        self._failures: tuple[Failure, ...] = ()
+        self._pending_promotions: dict[str, tuple[int, ClusterEvent]] = {}
+        """New primaries without a history record yet, by name, with the deadline and the fallback event."""
+
+    async def poll(self) -> list[ClusterEvent]:
+        """Return the events since the previous poll, oldest first."""
+        found = [*self._cluster_map_events(), *self._failed_backups()]
+        lines = (
+            last_lines(self._directory.path / name, TAIL_BYTES_MAX) for name in (HISTORY_NAME, RESTARTS_NAME)
+        )
+        found += self._new_events(None, [line for file in lines for line in file])
+        now_ms = clock.monotonic_ms()
+        if (
+            self._cluster_map is not None
+            and len(self._cluster_map.hosts) > 1
+            and now_ms >= self._next_remote_poll_ms
+        ):
+            self._next_remote_poll_ms = now_ms + REMOTE_POLL_INTERVAL_MS
+            answers: list[tuple[HostRecord, HistoryReply]] = []
+            # A query to a host that has just died blocks until the failure is detected. Do not freeze the
+            # display for that long.
+            with trio.move_on_after(REMOTE_TIMEOUT_S):
+                answers = await query_other_hosts(
+                    self._directory, TAIL_BYTES_MAX, voters_only=False, with_restarts=True
+                )
+            for host, answer in answers:
+                if not answer.problem:
+                    found += self._new_events(host, answer.lines)
+        for each in found:
+            if each.failover is not None:
+                self._pending_promotions.pop(each.failover.after_at or each.failover.after, None)
+        for name, (due_ms, event) in list(self._pending_promotions.items()):
+            if now_ms >= due_ms:
+                del self._pending_promotions[name]
+                found.append(event)
+        return sorted(found, key=lambda each: each.unix_ms)
+
+    def _new_events(self, host: HostRecord | None, lines: Sequence[str]) -> list[ClusterEvent]:
+        """Return events for the history lines that are new since the last poll of `host` (None for this
+        host).
+        """
+        source = "" if host is None else host.host_id
+        seen, self._seen_lines[source] = self._seen_lines.get(source, frozenset()), frozenset(lines)
+        new = [line for line in lines if line not in seen]
+        hangs, restarts = parse_hangs(new), parse_restarts(new)
+        failovers = parse_failover_records(line for line in new if '"process"' not in line)
+        if host is None:
+            return [*map(hang_event, hangs), *map(restart_event, restarts), *map(failover_event, failovers)]
+        return [
+            *(hang_event(each, host.bus_host) for each in hangs),
+            *(restart_event(each, host.bus_host) for each in restarts),
+            *(failover_event(with_address(each, host)) for each in failovers),
+        ]
+
+    def _failed_backups(self) -> list[ClusterEvent]:
+        """Return events for the scheduled backups that have failed since the last poll."""
+        try:
+            failures = Schedule.load(self._directory.path).failures
+        except InputError:
+            # `status` reports an invalid schedule file.
+            return []
+        before, self._failures = self._failures, failures
+        return [
+            ClusterEvent(unix_ms=each.unix_ms, kind="backup", text="backup failed", reason=each.problem)
+            for each in failures
+            if each not in before
+        ]
+
+    def _cluster_map_events(self) -> list[ClusterEvent]:
+        try:
+            stat = (self._directory.path / STATE_NAME).stat()
+            stamp = (stat.st_mtime_ns, stat.st_ino)
+            if stamp == self._stamp:
+                return []
+            cluster_map = load_cluster_map(self._directory)
+        except (OSError, SupervisorError):
+            # The file is being written, or has been deleted.
+            return []
+        before, self._cluster_map, self._stamp = self._cluster_map, cluster_map, stamp
+        if before is None or before.version == cluster_map.version:
+            return []
+        unix_ms, due_ms = clock.unix_ms(), clock.monotonic_ms() + HISTORY_WAIT_MS
+        self._pending_promotions |= {
+            name: (due_ms, event) for name, event in new_primaries(before, cluster_map, unix_ms=unix_ms)
+        }
+        return list(events_between(before, cluster_map, unix_ms=unix_ms))

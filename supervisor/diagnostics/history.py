@@ -1,0 +1,185 @@
+"""Collects the failover history of all hosts, for `status` and `history`."""
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime
+from functools import partial
+from typing import TYPE_CHECKING
+
+import attrs
+
+from pycluster.files.history import HISTORY_NAME, FailoverRecord, parse_failover_records, read_history
+from pycluster.runtime import clock
+from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.report.report import NodeReport
+
+if TYPE_CHECKING:
+    from pycluster.cluster.map.cluster_map import HostRecord
+    from pycluster.cluster.messages.host_requests import HistoryReply
+
+HISTORY_BYTES_MAX = 1024 * 1024
+"""How much of the history file is read: enough for several failovers on each of a thousand nodes."""
+LOSS_REPORT_WINDOW_MS = 24 * 3_600_000
+"""How long `status` keeps reporting lost writes."""
+BUS_TIMEOUT_S = 6.0
+"""Timeout for the local bus; longer than its own timeout for another host."""
+
+
+@attrs.frozen(kw_only=True)
+class FailoverHistory:
+    """The failover records, oldest first, and a message in `missing` for each host that could not be
+    queried.
+    """
+
+    failovers: tuple[FailoverRecord, ...]
+    missing: tuple[str, ...] = ()
+
+
+def collect_history(
+    directory: ClusterDirectory, *, bytes_max: int, voters_only: bool = False
+) -> FailoverHistory:
+    """Merge the last `bytes_max` bytes of each host's failover history.
+
+    With `voters_only`, only the current voters are queried, as no other host has coordinated a recent
+    failover.
+    """
+    own = read_history(directory.path / HISTORY_NAME, bytes_max=bytes_max)
+    if not has_other_hosts(directory):
+        return FailoverHistory(failovers=tuple(own))
+
+    import trio
+
+    from pycluster.bus.runner.shared_lease import host_display_name
+
+    answers = trio.run(query_other_hosts, directory, bytes_max, voters_only)
+    others = [
+        with_address(each, host) for host, answer in answers for each in parse_failover_records(answer.lines)
+    ]
+    missing = [
+        f"the history of host {host_display_name(host)} is unavailable: {answer.problem}"
+        for host, answer in answers
+        if answer.problem
+    ]
+    failovers = sorted([*own, *others], key=lambda each: each.unix_ms)
+    return FailoverHistory(failovers=tuple(failovers), missing=tuple(missing))
+
+
+async def query_other_hosts(
+    directory: ClusterDirectory, bytes_max: int, voters_only: bool, with_restarts: bool = False
+) -> "list[tuple[HostRecord, HistoryReply]]":
+    """Query the other hosts for their history. Return the replies in cluster map order."""
+    import trio
+
+    from pycluster.cluster.messages.host_requests import HistoryReply, HistoryRequest
+    from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+    from pycluster.supervisor.directory.bus_state import own_host_id
+
+    own_id = own_host_id(directory)
+    cluster_map = load_cluster_map(directory)
+    host_ids = cluster_map.voters if voters_only else cluster_map.hosts_by_id
+    hosts = [host for host in cluster_map.hosts if host.host_id in host_ids and host.host_id != own_id]
+    answers: dict[str, HistoryReply] = {}
+
+    async def query_host(host: "HostRecord") -> None:
+        if host.is_fenced:
+            answers[host.host_id] = HistoryReply(problem="the host is unreachable")
+            return
+        request = HistoryRequest(host_id=host.host_id, bytes_max=bytes_max, with_restarts=with_restarts)
+        try:
+            answer = await query_bus(directory.bus_socket, request, HistoryReply, timeout_s=BUS_TIMEOUT_S)
+        except NoStatusError:
+            answer = HistoryReply(problem="the local bus is not responding")
+        answers[host.host_id] = answer
+
+    async with trio.open_nursery() as tasks:
+        for host in hosts:
+            tasks.start_soon(query_host, host)
+    return [(host, answers[host.host_id]) for host in hosts]
+
+
+def with_address(failover: FailoverRecord, host: "HostRecord") -> FailoverRecord:
+    """Add the host's address to a record from when it was the only host, which names nodes by port only."""
+    if failover.after_at:
+        return failover
+    address_of = partial("{}:{}".format, host.bus_host)
+    before_at = "" if failover.before is None else address_of(failover.before)
+    return attrs.evolve(failover, before_at=before_at, after_at=address_of(failover.after))
+
+
+def with_history(nodes: Sequence[NodeReport], failovers: Iterable[FailoverRecord]) -> tuple[NodeReport, ...]:
+    """Annotate the nodes with their failover history. `failovers` must be ordered oldest first."""
+    names = {node.node_id: node.name for node in nodes}
+    last_promotion: dict[str, FailoverRecord] = {}
+    last_crash: dict[str, FailoverRecord] = {}
+    losses: dict[str, list[FailoverRecord]] = {}
+    since_unix_ms = clock.unix_ms() - LOSS_REPORT_WINDOW_MS
+    for each in failovers:
+        before, after = _primary_names(each, names)
+        named = attrs.evolve(each, before=before, after=after)
+        last_promotion[after] = named
+        # Lost writes belong to the shard, so they carry over to each new primary.
+        losses[after] = [] if before is None else losses.pop(before, [])
+        if before is not None and each.lost_bytes and each.unix_ms >= since_unix_ms:
+            losses[after].append(named)
+        if before is not None and each.command:
+            last_crash[before] = named
+    return tuple(
+        _with_history(
+            node, last_promotion.get(node.name), last_crash.get(node.name), losses.get(node.name, ())
+        )
+        for node in nodes
+    )
+
+
+def _primary_names(failover: FailoverRecord, names: dict[str, str]) -> tuple[str | None, str]:
+    """Return the names of the old and the new primary as `status` shows them."""
+    before = names.get(failover.before_id) or failover.before_at or failover.before
+    return before, names.get(failover.after_id) or failover.after_at or failover.after
+
+
+def _with_history(
+    node: NodeReport,
+    promotion: FailoverRecord | None,
+    crash: FailoverRecord | None,
+    losses: Sequence[FailoverRecord],
+) -> NodeReport:
+    # The record may refer to an earlier node on the same port.
+    if node.role == "primary" and promotion is not None and _plain_port_of(promotion) == node.plain_port:
+        node = attrs.evolve(
+            node, leads_since_unix_ms=promotion.unix_ms, leads_because=promotion_reason(promotion)
+        )
+        if losses:
+            lost_bytes = sum(each.lost_bytes or 0 for each in losses)
+            node = attrs.evolve(node, lost_bytes=lost_bytes, lost_unix_ms=losses[-1].unix_ms)
+    if crash is not None:
+        node = attrs.evolve(node, died_in=crash.command.upper(), died_unix_ms=crash.unix_ms)
+    return node
+
+
+def _plain_port_of(failover: FailoverRecord) -> int:
+    """Return the plain port of the record's shard, or 0 for a shard with slots."""
+    kind, _, port = failover.slots.partition(" ")
+    return int(port) if kind == "port" and port.isdecimal() else 0
+
+
+def promotion_reason(failover: FailoverRecord) -> str:
+    """Describe why a node became primary, such as `7000 exited`."""
+    is_start = failover.before is None or failover.reason == "started"
+    return failover.reason if is_start else f"{failover.before} {failover.reason}"
+
+
+def describe_crash(node: NodeReport) -> str:
+    """Describe the node's last crash: the command that it was executing, and the time."""
+    return f"{node.name} crashed while executing {node.died_in} at {_format_time(node.died_unix_ms)}"
+
+
+def describe_loss(node: NodeReport) -> str:
+    """Describe the writes that a primary's shard has recently lost."""
+    return (
+        f"{node.name} is missing {node.lost_bytes} B of writes that were lost in failovers, most "
+        f"recently at {_format_time(node.lost_unix_ms)}; run `history` for details"
+    )
+
+
+def _format_time(unix_ms: int | None) -> str:
+    return datetime.fromtimestamp((unix_ms or 0) / 1_000).astimezone().isoformat(" ", "seconds")

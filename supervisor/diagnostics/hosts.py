@@ -1,0 +1,162 @@
+"""Messages about the hosts of a cluster and its quorum, for `status`, `up` and `down`."""
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from pycluster.bus.spec import NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN, spec_fields_from_settings
+from pycluster.runtime import clock
+from pycluster.runtime.bind import is_loopback
+from pycluster.supervisor.diagnostics.versions import query_versions
+from pycluster.supervisor.directory.bus_state import has_other_hosts, load_persistent_state
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.hints import save_points_hint
+
+if TYPE_CHECKING:
+    from pycluster.cluster.map.cluster_map import ClusterMap
+
+
+def multi_host_warnings(config: ClusterConfig) -> list[str]:
+    """Warn about settings that are unsuitable for a multi-host cluster, if this host has a bus port."""
+    if not config.bus_port:
+        return []
+    notes = []
+    if is_loopback(config.public_host):
+        notes.append(
+            f"other machines cannot reach {config.public_host}: choose an external address with --bind"
+        )
+    timeout_ms = spec_fields_from_settings(config.settings)["node_timeout_ms"]
+    if timeout_ms < NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN:
+        notes.append(
+            f"cluster-node-timeout {timeout_ms} is raised to {NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN}: a "
+            "shorter timeout causes spurious failovers between hosts"
+        )
+    return notes
+
+
+def lease_problem(directory: ClusterDirectory) -> str:
+    """Return the reason why this host has no lease, or an empty string if it has one or needs none. The bus
+    must be running.
+    """
+    from pycluster.files.lease_page import read_page
+
+    until_ms, problem = read_page(directory.path)
+    return problem if until_ms is not None and clock.boottime_ms() >= until_ms else ""
+
+
+def shutdown_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Warn about the effects of stopping this host: unsaved data, or loss of the quorum."""
+    if not has_other_hosts(directory):
+        if config.has_legacy_no_persistence:
+            return [
+                f"data is saved at this shutdown, but not periodically: {save_points_hint(directory.path)}"
+            ]
+        return [_unsaved_data_warning(directory)] if config.nodes and not config.has_persistence else []
+    state = load_persistent_state(directory)
+    if not is_needed_for_quorum(state.committed_map, state.host_id):
+        return []
+    return ["the other hosts have no quorum without this one, and refuse writes until it is back"]
+
+
+def _unsaved_data_warning(directory: ClusterDirectory) -> str:
+    """Describe the data that is lost by stopping without save points or an AOF. Older files are still
+    loaded.
+    """
+    nodes = directory.path / "nodes"
+    files = [file for pattern in ("*/*.rdb", "*/*/*.aof") for file in nodes.glob(pattern)]
+    reason = "save points and the append-only file are disabled"
+    if not files:
+        return f"the data is not saved: {reason}"
+    saved = datetime.fromtimestamp(max(file.stat().st_mtime for file in files), UTC)
+    return (
+        f"writes since {saved:%Y-%m-%d %H:%M:%S} UTC are not saved: {reason}. The next start loads "
+        f"the older files in {nodes}"
+    )
+
+
+def fenced_hosts(directory: ClusterDirectory) -> tuple[str, ...]:
+    """Return the names of the fenced hosts; empty if this host's state is unreadable."""
+    from pycluster.bus.runner.shared_lease import host_display_name
+
+    try:
+        cluster_map = load_persistent_state(directory).committed_map
+    except SupervisorError:
+        return ()
+    return tuple(host_display_name(host) for host in cluster_map.hosts if host.is_fenced)
+
+
+def is_needed_for_quorum(cluster_map: "ClusterMap", host_id: str) -> bool:
+    """Return whether the other hosts would lose their quorum if this host stopped."""
+    live_hosts = {host.host_id for host in cluster_map.hosts if not host.is_fenced}
+    others = live_hosts - {host_id}
+    return bool(others) and cluster_map.has_quorum(live_hosts) and not cluster_map.has_quorum(others)
+
+
+def describe_hosts(directory: ClusterDirectory, config: ClusterConfig, *, is_up: bool) -> list[str]:
+    """Describe each host and the cluster's fault tolerance. Return nothing for a single host.
+
+    If the bus `is_up`, also report connection problems, the reason for any refusal of writes, and shards
+    whose writes are acknowledged only on the primary's host.
+    """
+    from pycluster.cluster.consensus.persistent_state import PersistentState
+    from pycluster.files.initial_state import STATE_NAME
+    from pycluster.files.state_file import load
+    from pycluster.files.state_format import StateFileError
+
+    try:
+        _state_file, state = load(directory.path / STATE_NAME)
+    except (OSError, StateFileError):
+        return []
+    if not isinstance(state, PersistentState) or len(state.committed_map.hosts) == 1:
+        return []
+    problem = lease_problem(directory) if is_up else ""
+    answer = query_versions(directory) if is_up else None
+    lines = host_lines(state.committed_map, state.host_id, {} if answer is None else answer.problems)
+    if is_up and spec_fields_from_settings(config.settings)["ack_replicas"]:
+        lines += single_host_ack_warnings(state.committed_map)
+    return [*lines, *([problem] if problem else [])]
+
+
+def single_host_ack_warnings(cluster_map: "ClusterMap") -> list[str]:
+    """Warn about shards whose in-sync replicas are all on the primary's host, although other hosts have
+    replicas.
+    """
+    lines = []
+    for shard in cluster_map.shards:
+        members = cluster_map.members_by_shard[shard.shard_id]
+        primary_host = cluster_map.members_by_id[shard.primary_id].host_id
+        in_sync = {run.node_id for run in shard.in_sync_set}
+        hosts = {member.host_id for member in members if member.node_id in in_sync}
+        if hosts == {primary_host} and any(member.host_id != primary_host for member in members):
+            lines.append(
+                f"{shard.display_name}: acknowledged writes exist only on the primary's host, because no "
+                "replica on another host is in sync"
+            )
+    return lines
+
+
+def host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping[str, str]) -> list[str]:
+    """Describe the hosts as seen by `host_id`. `problems` holds its connection errors by host id."""
+    from pycluster.bus.runner.shared_lease import host_display_name
+
+    lines = []
+    for host in cluster_map.hosts:
+        count = sum(member.host_id == host.host_id for member in cluster_map.members)
+        details = ["this host"] if host.host_id == host_id else []
+        details.append(f"{count} node{'s' if count > 1 else ''}" if count else "no nodes")
+        details += ["voter"] if host.host_id in cluster_map.voters else []
+        details += ["unreachable"] if host.is_fenced else []
+        details += [problems[host.host_id]] if host.host_id in problems else []
+        lines.append(f"host {host_display_name(host)}: {', '.join(details)}")
+    voters = len(cluster_map.voters)
+    if voters == 1:
+        sole_voter = cluster_map.hosts_by_id[cluster_map.voters[0]]
+        lines.append(
+            f"host {host_display_name(sole_voter)} is the only voter: if it is lost, the cluster refuses writes "
+            "(add a third host, which can be a `pycluster witness`)"
+        )
+    else:
+        lines.append(f"quorum: writes need {voters // 2 + 1} of the {voters} voting hosts")
+    return lines

@@ -1,0 +1,134 @@
+"""Checks the supervisor, and chooses the remedies for the processes of this host, for `doctor`."""
+
+from pycluster.runtime.processes import ProcessIdentity
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.connections.probe import Target, execute
+from pycluster.supervisor.diagnostics.cluster_checks import BUS, ClusterProbe
+from pycluster.supervisor.diagnostics.findings import Finding
+from pycluster.supervisor.diagnostics.remedies import (
+    CommandFormatter,
+    Remedy,
+    redis_cli_for_node,
+    restart_cluster,
+    start_cluster,
+)
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import NotRunningError, SupervisorError
+from pycluster.supervisor.report.report import FAILED_COMMANDS_PREFIX, NodeReport
+
+SUPERVISOR = "supervisor"
+
+
+def check_processes(
+    directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
+) -> list[Finding]:
+    """Report a missing or hung supervisor, or else the nodes that it has had to restart. Blocks."""
+    supervisor = adoption.running_supervisor(directory)
+    if supervisor is not None and supervisor.is_suspended():
+        return [_supervisor_finding("suspended", _resume(SUPERVISOR, supervisor))]
+    try:
+        report = control.request_report(directory.control_socket)
+    except NotRunningError:
+        if not config.nodes:
+            return []
+        problem = "not running, so crashed processes are not restarted"
+        remedy = start_cluster(format_cmd, "start a supervisor")
+        if supervisor is not None:
+            problem, remedy = (
+                "its control socket refuses connections",
+                _replace_supervisor(supervisor, format_cmd),
+            )
+        return [_supervisor_finding(problem, remedy)]
+    except SupervisorError as exc:
+        return [_supervisor_finding(str(exc), _replace_supervisor(supervisor, format_cmd))]
+    return [
+        Finding(
+            kind="trouble", where=node.name, problem=node.trouble, remedy=_node_error_remedy(node, format_cmd)
+        )
+        for node in report.nodes
+        if node.trouble
+    ]
+
+
+def recovery_remedies(
+    directory: ClusterDirectory,
+    config: ClusterConfig,
+    probe: ClusterProbe,
+    format_cmd: CommandFormatter,
+    supervisor: Remedy | None,
+) -> dict[str, Remedy]:
+    """Return the remedies for the unresponsive local nodes, by node id, and for `BUS`. Blocks.
+
+    `supervisor` is the remedy for a failed supervisor, or None if the supervisor is healthy.
+    """
+    found = {}
+    for plan in config.nodes:
+        if probe.nodes.get(plan.node_id) is not None:
+            continue
+        node = adoption.running_node(directory, plan)
+        if node is None:
+            found[plan.node_id] = supervisor or _startup_failure_remedy(plan.name, format_cmd)
+        elif node.identity.is_suspended():
+            found[plan.node_id] = _resume(plan.name, node.identity)
+        else:
+            found[plan.node_id] = _unblock(config, plan, format_cmd)
+    bus = adoption.running_bus(directory)
+    if bus is not None and bus.is_suspended():
+        found[BUS] = _resume(BUS, bus)
+    elif not config.nodes:
+        found[BUS] = Remedy(f"stop the witness and start it again with `{format_cmd('witness')}`")
+    else:
+        found[BUS] = supervisor or _startup_failure_remedy(BUS, format_cmd)
+    return found
+
+
+def _supervisor_finding(problem: str, remedy: Remedy) -> Finding:
+    return Finding(kind=SUPERVISOR, where=SUPERVISOR, problem=problem, remedy=remedy)
+
+
+def _resume(name: str, process: ProcessIdentity) -> Remedy:
+    return Remedy(f"resume {name}", f"kill -CONT {process.pid}")
+
+
+def _unblock(config: ClusterConfig, plan: NodePlan, format_cmd: CommandFormatter) -> Remedy:
+    """Return the remedy for a running but unresponsive node. `restart` refuses a node that is executing a
+    script.
+    """
+    try:
+        reply = str(execute(Target.for_local_node(config, plan), [("PING",)])[0])
+    except OSError as exc:
+        reply = str(exc)
+    if "BUSY" not in reply:
+        action = f"wait if {plan.name} is loading data or running a slow command; otherwise restart it"
+        return Remedy(action, format_cmd(f"restart {plan.name}"), needs_supervisor=True)
+    force = format_cmd(f"restart --force {plan.name}")
+    return Remedy(
+        f"abort the running script (if it has already written, use `{force}`, which loses "
+        "unreplicated writes)",
+        f"{redis_cli_for_node(config, plan)} {'function' if 'FUNCTION KILL' in reply else 'script'} kill",
+    )
+
+
+def _replace_supervisor(supervisor: ProcessIdentity | None, format_cmd: CommandFormatter) -> Remedy:
+    if supervisor is None:
+        return restart_cluster(format_cmd)
+    kill = Remedy("kill the supervisor", f"kill -KILL {supervisor.pid}")
+    return start_cluster(format_cmd, "start a new one, which adopts the running nodes").after(kill)
+
+
+def _startup_failure_remedy(name: str, format_cmd: CommandFormatter) -> Remedy:
+    return Remedy(
+        f"fix the error that `{format_cmd(f'logs {name}')}` shows; the supervisor keeps restarting {name}"
+    )
+
+
+def _node_error_remedy(node: NodeReport, format_cmd: CommandFormatter) -> Remedy:
+    if node.trouble.startswith(FAILED_COMMANDS_PREFIX):
+        action = "install the primary's release on this host, then restart its processes"
+        return Remedy(action, format_cmd("restart --rolling"))
+    return Remedy(
+        f"fix the error that `{format_cmd(f'logs {node.name}')}` shows, or after an out-of-memory kill lower "
+        "--maxmemory or --cache; this finding clears once the node has run for ten minutes"
+    )

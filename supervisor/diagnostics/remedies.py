@@ -1,0 +1,76 @@
+"""The remedy that `doctor` reports with each finding, and remedies that several checks share. No I/O."""
+
+import shlex
+from collections.abc import Callable, Mapping
+
+import attrs
+
+from pycluster.runtime.user_lines import DEFAULT_USER
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.hints import program, url_host
+from pycluster.supervisor.settings.open_users import passwordless_users
+from pycluster.supervisor.settings.tls_settings import client_files
+
+CommandFormatter = Callable[[str], str]
+"""Expands a subcommand to the full shell command, including the program name and `--dir`."""
+
+
+@attrs.frozen
+class Remedy:
+    """The action that resolves a finding.
+
+    Attributes:
+        action: An imperative sentence; never empty.
+        command: The shell command that completes the action on this host; empty for a manual action.
+        needs_supervisor: `command` works only while the cluster's supervisor is running.
+    """
+
+    action: str = attrs.field(validator=attrs.validators.min_len(1))
+    command: str = ""
+    needs_supervisor: bool = attrs.field(default=False, kw_only=True)
+
+    def __str__(self) -> str:
+        return f"{self.action}: `{self.command}`" if self.command else self.action
+
+    def after(self, first: "Remedy") -> "Remedy":
+        """Combine `first` and this remedy, in that order."""
+        command = " && ".join(filter(None, (first.command, self.command)))
+        return Remedy(f"{first.action}, then {self.action}", command)
+
+
+def start_cluster(format_cmd: CommandFormatter, action: str = "start the cluster") -> Remedy:
+    """Start a supervisor, which adopts the running processes and starts the missing ones."""
+    return Remedy(action, format_cmd("up --detach"))
+
+
+def restart_cluster(format_cmd: CommandFormatter) -> Remedy:
+    """Stop all processes of this host, saving their data, and start them again."""
+    return Remedy(
+        "stop and start this host's processes", f"{format_cmd('down')} && {format_cmd('up --detach')}"
+    )
+
+
+def restart_node(name: str, format_cmd: CommandFormatter) -> Remedy:
+    """Restart a node of this host."""
+    return Remedy(f"restart {name}", format_cmd(f"restart {name}"), needs_supervisor=True)
+
+
+def on_other_host(host: str, command: str) -> Remedy:
+    """Run a command on another host, whose cluster directory is not known here."""
+    return Remedy(f"run `{program()} {command}` on {host}")
+
+
+def redis_cli(settings: Mapping[str, str]) -> str:
+    """`redis-cli` with the login and TLS options that nodes with these settings require."""
+    args = ["redis-cli"]
+    if DEFAULT_USER not in passwordless_users({**settings, "protected-mode": "no"}):
+        args.append("--askpass")
+    if (files := client_files(settings)) is not None:
+        args += ["--tls", *(arg for name, path in files.items() for arg in (f"--{name}", path))]
+    return shlex.join(args)
+
+
+def redis_cli_for_node(config: ClusterConfig, plan: NodePlan) -> str:
+    """`redis-cli` with the options that connect it to a node of this host."""
+    host = url_host(config.host).strip("[]")
+    return f"{redis_cli(config.settings)} -h {shlex.quote(host)} -p {plan.port}"

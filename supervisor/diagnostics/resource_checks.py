@@ -1,0 +1,85 @@
+"""Finds nodes of this host that are out of memory or cannot write their files, for `doctor`. No I/O."""
+
+import math
+from collections.abc import Iterator
+
+from pycluster.supervisor.diagnostics.cluster_checks import ClusterProbe
+from pycluster.supervisor.diagnostics.findings import Finding
+from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy, redis_cli_for_node
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.node_settings import (
+    NOEVICTION,
+    POLICY,
+    effective_settings,
+    port_overrides,
+)
+from pycluster.supervisor.report.node_replies import NodeReply
+from pycluster.supervisor.settings.memory import SHARE_BYTES_MIN, cache_bytes, parse_size
+
+GROWTH_FACTOR = 1.5
+"""The suggested memory limit for a full node, as a multiple of its current usage."""
+_MIB = 1 << 20
+
+
+def check_resources(
+    config: ClusterConfig, probe: ClusterProbe, format_cmd: CommandFormatter
+) -> Iterator[Finding]:
+    """Report the disk and memory problems that the nodes themselves report. Works without a supervisor."""
+    for plan in config.active_nodes:
+        answer = probe.nodes.get(plan.node_id)
+        if answer is None or (reply := answer.reply) is None:
+            continue
+        if problem := reply.disk_problem:
+            remedy = _retry_write_remedy(config, plan, problem, format_cmd)
+            yield Finding(kind="trouble", where=plan.name, problem=problem, remedy=remedy)
+        if problem := reply.memory_problem:
+            remedy = _raise_limit(config, plan, reply, format_cmd)
+            yield Finding(kind="trouble", where=plan.name, problem=problem, remedy=remedy)
+
+
+def _retry_write_remedy(
+    config: ClusterConfig, plan: NodePlan, problem: str, format_cmd: CommandFormatter
+) -> Remedy:
+    action = f"free disk space or fix the error that `{format_cmd(f'logs {plan.name}')}` shows, then write the file"
+    return Remedy(
+        action,
+        f"{redis_cli_for_node(config, plan)} {'bgrewriteaof' if 'append-only' in problem else 'bgsave'}",
+    )
+
+
+def _raise_limit(
+    config: ClusterConfig, plan: NodePlan, reply: NodeReply, format_cmd: CommandFormatter
+) -> Remedy:
+    """Raise the limit through the setting that determines it, as other settings would have no effect."""
+    action = "delete keys, choose an evicting maxmemory-policy, or"
+    configured = parse_size(effective_settings(config, plan).get("maxmemory", "0"))
+    suggested = _MIB * math.ceil(
+        max(GROWTH_FACTOR * max(reply.used_bytes, reply.maxmemory_bytes), SHARE_BYTES_MIN) / _MIB
+    )
+    if not configured or configured >= suggested:
+        command = f"{redis_cli_for_node(config, plan)} config set maxmemory {configured}"
+        return Remedy(f"{action} undo the CONFIG SET that lowered this node's limit", command)
+    size, options = _size(suggested), []
+    if plan.plain_port:
+        kind = "memcached" if plan.plain_port in config.memcached_only_ports else "plain"
+        options.append(f"--{kind}-port {plan.plain_port},maxmemory={size}")
+        grown = [each for each in config.active_nodes if each.plain_port == plan.plain_port]
+    else:
+        grown = [each for each in config.active_nodes if not port_overrides(config, each).get("maxmemory")]
+    if config.cache and (plan.plain_port or "maxmemory" not in config.common):
+        # One extra MiB per node compensates for the rounding of the per-node limits.
+        total = cache_bytes(config.cache) + len(grown) * (suggested - configured + _MIB)
+        options.append(f"--cache {_size(total)}")
+        if config.given.get(POLICY) == NOEVICTION and POLICY not in config.common:
+            # `--cache` alone would make the nodes evict.
+            options.append(f"--{POLICY} {NOEVICTION}")
+    command = f"config set maxmemory {size}" if "maxmemory" in config.common else f"up --maxmemory {size}"
+    return Remedy(
+        f"{action}, if the host has enough memory, raise the limit",
+        format_cmd(f"up {' '.join(options)}" if options else command),
+        needs_supervisor=True,
+    )
+
+
+def _size(size_bytes: int) -> str:
+    return f"{math.ceil(size_bytes / _MIB)}mb"

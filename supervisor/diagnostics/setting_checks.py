@@ -1,0 +1,39 @@
+"""Finds nodes that differ from a cluster-wide setting, for `doctor`. No I/O."""
+
+import shlex
+from collections.abc import Collection, Iterable, Iterator
+
+from pycluster.supervisor.diagnostics.cluster_settings import HIDDEN, ObservedSetting
+from pycluster.supervisor.diagnostics.findings import Finding
+from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
+
+
+def check_setting_drift(
+    observed: Iterable[ObservedSetting],
+    exempt: Collection[str],
+    rejecting: Collection[str],
+    format_cmd: CommandFormatter,
+) -> Iterator[Finding]:
+    """Find nodes whose value differs from the cluster-wide one.
+
+    This is a problem on the nodes in `rejecting`, which failed to apply the value. Elsewhere it results from
+    CONFIG SET and is only a note. The nodes in `exempt` may override settings and are skipped.
+    """
+    for each in observed:
+        for node, value in each.others.items() if each.is_common else ():
+            if node not in exempt:
+                expected = each.value or "none"
+                command = format_cmd(f"config set {each.name} {shlex.quote(each.value)}")
+                action = "apply the cluster-wide value again"
+                if each.value == HIDDEN:
+                    command, action = (
+                        format_cmd(f"config set {each.name} VALUE"),
+                        f"{action}, replacing VALUE with it",
+                    )
+                yield Finding(
+                    kind="settings",
+                    where=node,
+                    problem=f"{each.name} is {value or 'none'}, but the cluster-wide value is {expected}",
+                    remedy=Remedy(action, command, needs_supervisor=True),
+                    is_note=node not in rejecting,
+                )

@@ -1,0 +1,127 @@
+"""Determines which pycluster versions run on a host, and whether this version can replace them."""
+
+from collections.abc import Iterator, Mapping
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pycluster.runtime.release import VERSION
+from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map, state_file_problem
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.formats import FORMATS
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.records import is_locked, read_record
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.wording import join_truncated
+
+if TYPE_CHECKING:
+    from pycluster.cluster.messages.versions import Versions
+
+BUS_TIMEOUT_S = 1.0
+"""Timeout for the bus's reply."""
+SUPERVISOR, BUS = "supervisor", "bus"
+
+
+def running_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, str]:
+    """Return the versions of the running supervisor, bus and nodes, by name.
+
+    The version is empty for a release that does not record it.
+    """
+    return {name: str(record.get("version", "")) for name, record in _running_records(directory, config)}
+
+
+def known_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, str]:
+    """Return the versions of this host's processes and of the other hosts known to the bus."""
+    from pycluster.bus.runner.shared_lease import host_display_name
+
+    running = running_versions(directory, config)
+    if BUS not in running or not has_other_hosts(directory) or (answer := query_versions(directory)) is None:
+        return running
+    hosts = load_cluster_map(directory).hosts_by_id
+    others = {
+        f"host {host_display_name(hosts[key])}": each for key, each in answer.hosts.items() if key in hosts
+    }
+    return {**running, **others}
+
+
+def query_versions(directory: ClusterDirectory) -> "Versions | None":
+    """Query the bus for the versions of other hosts. Return None if it is down or too old to report them."""
+    import trio
+
+    from pycluster.cluster.messages.versions import Versions, VersionsQuestion
+    from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+
+    query = partial(query_bus, directory.bus_socket, VersionsQuestion(), Versions, timeout_s=BUS_TIMEOUT_S)
+    try:
+        return trio.run(query)
+    except NoStatusError:
+        return None
+
+
+def mixed_version_notes(versions: Mapping[str, str]) -> list[str]:
+    """Return one line per version if several versions are running, and nothing otherwise."""
+    by_version: dict[str, list[str]] = {}
+    for name, version in versions.items():
+        by_version.setdefault(version, []).append(name)
+    if len(by_version) < 2:
+        return []
+    return [
+        f"{f'pycluster {version}' if version else 'an earlier pycluster'}: {join_truncated(names)}"
+        for version, names in by_version.items()
+    ]
+
+
+def incompatible_nodes(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Return the running nodes whose release uses an incompatible protocol to elect primaries.
+
+    A shard that mixed both protocols would get two primaries. Compatible releases record their version.
+    """
+    records = _running_records(directory, config)
+    return [name for name, record in records if "run_id" in record and "version" not in record]
+
+
+def check_upgrade(directory: ClusterDirectory, config: ClusterConfig) -> None:
+    """Check that this version can replace the running processes and read their files.
+
+    Raises:
+        InputError: the versions are incompatible; the message gives the reason.
+    """
+    check_running_processes(directory, config)
+    if problem := state_file_problem(directory, config):
+        raise InputError(f"pycluster {VERSION} cannot take over this cluster: its bus.state {problem}")
+
+
+def check_running_processes(directory: ClusterDirectory, config: ClusterConfig) -> None:
+    """Raise `InputError` if this version cannot replace the running processes."""
+    if old := incompatible_nodes(directory, config):
+        down, up = (format_command(command, directory.path) for command in ("down", "up"))
+        raise InputError(
+            f"{join_truncated(old)}: running an old version that cannot be upgraded online. Run `{down}` to "
+            f"save the data and stop the nodes, then `{up}` to start this version"
+        )
+    for _name, record in _running_records(directory, config):
+        if problem := format_problem(record):
+            raise InputError(f"pycluster {VERSION} cannot take over this cluster: {problem}")
+
+
+def format_problem(record: Mapping[str, Any]) -> str:
+    """Describe a file that the recorded process writes in a format too new for this version; empty if there
+    is none.
+    """
+    written = record.get("formats", {})
+    for file, known in FORMATS.items():
+        if (version := written.get(file, 0)) > known:
+            return (
+                f"version {record.get('version')} writes {file} in format {version}, but this version "
+                f"reads only up to format {known}"
+            )
+    return ""
+
+
+def _running_records(
+    directory: ClusterDirectory, config: ClusterConfig
+) -> Iterator[tuple[str, dict[str, Any]]]:
+    paths: dict[str, Path] = {SUPERVISOR: directory.lock_file, BUS: directory.bus_pid_file}
+    paths |= {plan.name: directory.node_file(plan) for plan in config.active_nodes}
+    return ((name, read_record(path)) for name, path in paths.items() if is_locked(path))

@@ -1,0 +1,255 @@
+"""The supervisor's access to `bus.state`. The file is written before `cluster.json` and is never rebuilt
+implicitly.
+"""
+
+from collections.abc import Collection, Iterable
+from typing import TYPE_CHECKING
+
+import click
+
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, StartError, SupervisorError, file_error
+from pycluster.supervisor.hints import format_command
+
+if TYPE_CHECKING:
+    from pycluster.cluster.consensus.persistent_state import PersistentState
+    from pycluster.cluster.map.cluster_map import ClusterMap
+    from pycluster.cluster.plan import PlannedNode
+
+
+def write_initial_state(
+    directory: ClusterDirectory, config: ClusterConfig, *, has_slots: bool = True
+) -> None:
+    """Write the initial state of a new cluster, optionally with no slots assigned.
+
+    Raises:
+        SupervisorError: the directory cannot be written.
+    """
+    from pycluster.files.initial_state import create_state
+
+    try:
+        nodes = to_planned_nodes(config, config.nodes)
+        create_state(directory.path, config.cluster_id, nodes, has_slots=has_slots)
+    except OSError as exc:
+        raise file_error(f"cannot write to {directory.path}", exc) from exc
+
+
+def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild: bool = False) -> None:
+    """Ensure that the bus has a valid state file to start from.
+
+    Args:
+        directory: The cluster directory. Its bus must not be running.
+        config: The cluster's config.
+        rebuild: Rebuild a lost state file from the nodes' files.
+
+    Raises:
+        InputError: the state file is missing, corrupt or stale, and `rebuild` is not set.
+        SupervisorError: the state file cannot be written.
+    """
+    from pycluster.cluster.map.cluster_settings import ClusterSetting
+    from pycluster.files.initial_state import STATE_NAME, NoSavedViewError, OtherHostsError, rebuild_state
+
+    path = directory.path / STATE_NAME
+    try:
+        problem = state_file_problem(directory, config)
+        if not problem:
+            if not path.exists():
+                write_initial_state(directory, config)
+            elif rebuild:
+                click.echo(f"{path} is intact; no rebuild was needed", err=True)
+            return
+        if not rebuild:
+            command = format_command("up", directory.path)
+            raise InputError(
+                f"{path} {problem}, so it is unknown which node has the newest data for each slot; "
+                f"rebuild it from the nodes' files with `{command} --rebuild-state`"
+            )
+        folders = {plan.node_id: directory.node_directory(plan) for plan in config.nodes}
+        common = [
+            ClusterSetting(name=name, value=each.value, version=each.version)
+            for name, each in sorted(config.common.items())
+        ]
+        version = rebuild_state(directory.path, config.cluster_id, folders, common)
+    except OtherHostsError as exc:
+        raise InputError(
+            f"{path} cannot be rebuilt: {exc}. If the other hosts are still running, delete "
+            f"{directory.path} and join this host to the cluster again"
+        ) from exc
+    except NoSavedViewError as exc:
+        raise InputError(f"{path} cannot be rebuilt: {exc}") from exc
+    except OSError as exc:
+        raise file_error(f"cannot use {path}", exc) from exc
+    click.echo(
+        f"rebuilt {path} from cluster map version {version}, the newest that any node has stored", err=True
+    )
+
+
+def state_file_problem(directory: ClusterDirectory, config: ClusterConfig) -> str:
+    """Return why the bus must not start from the state file, such as `is missing`, or an empty string.
+
+    A stale file is detected by comparing it with the cluster map versions that the nodes have stored.
+    Starting from it would reassign migrated slots to nodes whose data for them is outdated or deleted.
+
+    Raises:
+        OSError: the state file cannot be read or written.
+    """
+    from pycluster.files.initial_state import STATE_NAME
+    from pycluster.files.state_file import load
+    from pycluster.files.state_format import StateFileError, to_persistent_state
+    from pycluster.files.view_file import saved_map_version
+    from pycluster.runtime import clock
+
+    path = directory.path / STATE_NAME
+    # Read the nodes' versions first: the state file is always written before a node receives its version.
+    folders = map(directory.node_directory, config.active_nodes)
+    node_version = max((saved_map_version(folder, config.cluster_id) for folder in folders), default=0)
+    settings_version = max((each.version for each in config.common.values()), default=0)
+    try:
+        _state_file, saved = load(path)
+        # Check write access, because the bus writes the file as soon as it starts.
+        path.open("r+b").close()
+    except FileNotFoundError:
+        # Without a bus log, either no bus has run here yet, or it deferred writing its initial state.
+        return "is missing" if directory.bus_log.exists() else ""
+    except StateFileError as exc:
+        return f"is corrupt ({exc})"
+    state = to_persistent_state(saved, clock.new_node_id)
+    cluster_map = state.committed_map
+    if cluster_map.cluster_id != config.cluster_id:
+        return f"belongs to another cluster ({cluster_map.cluster_id:.8})"
+    if cluster_map.version < node_version and cluster_map.has_quorum({state.host_id}):
+        return f"is out of date (it has version {cluster_map.version}, but a node has stored version {node_version})"
+    if cluster_map.version < settings_version and cluster_map.has_quorum({state.host_id}):
+        return f"is out of date (it has version {cluster_map.version}, but the settings are from version {settings_version})"
+    return ""
+
+
+def add_members(directory: ClusterDirectory, config: ClusterConfig) -> None:
+    """Add all configured nodes to the state file. The bus must not be running.
+
+    Raises:
+        StartError: the state file cannot be read or written.
+    """
+    from pycluster.cluster.plan import PlanError
+    from pycluster.files import initial_state
+    from pycluster.files.state_format import StateFileError
+
+    try:
+        initial_state.add_members(directory.path, to_planned_nodes(config, config.active_nodes))
+    except (OSError, PlanError, StateFileError) as exc:
+        raise StartError(f"{directory.path / initial_state.STATE_NAME}: {exc}") from exc
+
+
+def has_other_hosts(directory: ClusterDirectory) -> bool:
+    """True if the state file lists other hosts. False if it cannot be read."""
+    from pycluster.cluster.consensus.persistent_state import PersistentState
+    from pycluster.files.initial_state import STATE_NAME
+    from pycluster.files.state_file import load
+    from pycluster.files.state_format import StateFileError
+
+    try:
+        _state_file, state = load(directory.path / STATE_NAME)
+    except (OSError, StateFileError):
+        return False
+    return isinstance(state, PersistentState) and len(state.committed_map.hosts) > 1
+
+
+def min_replica_count(directory: ClusterDirectory, config: ClusterConfig) -> int:
+    """Return the lowest replica count of any shard with slots, across all hosts."""
+    if not config.bus_port:
+        return config.replicas
+    cluster_map = load_cluster_map(directory)
+    counts = [
+        len(cluster_map.members_by_shard[shard.shard_id]) - 1 for shard in cluster_map.shards if shard.slots
+    ]
+    return min(counts, default=config.replicas)
+
+
+def own_host_id(directory: ClusterDirectory) -> str:
+    """Return this host's id in the cluster map. Raises `SupervisorError`."""
+    return load_persistent_state(directory).host_id
+
+
+def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
+    """Remove the `lost` hosts from the state, so that this host has a quorum by itself. The bus must not be
+    running.
+
+    Raises:
+        StartError: the state file cannot be read or written.
+    """
+    from pycluster.cluster.consensus.persistent_state import PersistentState
+    from pycluster.cluster.consensus.recovery import without_hosts
+    from pycluster.files.initial_state import STATE_NAME
+    from pycluster.files.state_file import load
+    from pycluster.files.state_format import StateFileError
+
+    path = directory.path / STATE_NAME
+    try:
+        state_file, state = load(path)
+        assert isinstance(state, PersistentState), (
+            "only the first release, which was single-host, wrote another state format"
+        )
+        state_file.save(without_hosts(state, lost))
+    except (OSError, StateFileError) as exc:
+        raise StartError(f"{path}: {exc}") from exc
+
+
+def to_planned_nodes(config: ClusterConfig, plans: Iterable[NodePlan]) -> "list[PlannedNode]":
+    """Convert node plans to the type that the bus expects."""
+    from pycluster.cluster.plan import PlannedNode
+
+    return [
+        PlannedNode(
+            node_id=plan.node_id,
+            name=plan.name,
+            host=config.public_host,
+            port=plan.port,
+            replica_of=plan.replica_of,
+            plain_port=plan.plain_port,
+        )
+        for plan in plans
+    ]
+
+
+def nodes_missing_from_config(directory: ClusterDirectory, config: ClusterConfig) -> tuple[NodePlan, ...]:
+    """Return local nodes that are in the cluster map but not in `cluster.json`, which means that the file is
+    stale.
+
+    A node is added to the file before it joins, and removed only after it has left.
+
+    Raises:
+        SupervisorError: the state file cannot be read.
+    """
+    state = load_persistent_state(directory)
+    cluster_map, known = state.committed_map, {plan.node_id for plan in config.nodes}
+    return tuple(
+        NodePlan(
+            node_id=member.node_id,
+            port=member.port,
+            replica_of=None if shard.primary_id == member.node_id else shard.primary_id,
+            plain_port=shard.plain_port,
+        )
+        for member in cluster_map.members
+        if member.host_id == state.host_id and member.node_id not in known
+        for shard in (cluster_map.shards_by_id[member.shard_id],)
+    )
+
+
+def load_cluster_map(directory: ClusterDirectory) -> "ClusterMap":
+    """Return this host's latest known cluster map. Raises `SupervisorError`."""
+    return load_persistent_state(directory).committed_map
+
+
+def load_persistent_state(directory: ClusterDirectory) -> "PersistentState":
+    """Read the persistent state of this host's bus. Raises `SupervisorError`."""
+    from pycluster.files.initial_state import STATE_NAME
+    from pycluster.files.state_file import load
+    from pycluster.files.state_format import StateFileError, to_persistent_state
+    from pycluster.runtime import clock
+
+    try:
+        _state_file, saved = load(directory.path / STATE_NAME)
+    except (OSError, StateFileError) as exc:
+        raise SupervisorError(f"{directory.path / STATE_NAME}: {exc}") from exc
+    return to_persistent_state(saved, clock.new_node_id)

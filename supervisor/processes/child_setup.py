@@ -1,0 +1,79 @@
+"""Sets up a child of the fork server and runs it as a node, the bus or a helper process."""
+
+import contextlib
+import os
+import resource
+import socket
+import sys
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, NoReturn
+
+from pycluster.runtime.private_socket import bind_privately
+from pycluster.runtime.processes import ProcessIdentity
+from pycluster.supervisor.directory.records import FileLock
+from pycluster.supervisor.processes.cpu_affinity import pin_to_core
+
+# The exit status of a child whose pid record is locked by a running process (EX_TEMPFAIL in sysexits.h).
+STATUS_RECORD_LOCKED = 75
+
+EntryPoints = Mapping[str, Callable[[dict[str, Any], Path, int | None], None]]
+"""The entry point for each kind of process, called with its spec, log file and CPU core."""
+
+
+def run_child(request: dict[str, Any], sockets: list[int], entry_points: EntryPoints) -> int:
+    """Run the process that `request` describes, with the given plain port sockets. Return its exit status."""
+    from pycluster.supervisor.directory.formats import release_record
+
+    os.setsid()
+    _redirect_output(Path(request["log"]))
+    # The lock ensures that two processes never share a directory or a port.
+    lock = FileLock(Path(request["record"]))
+    if not lock.acquire():
+        print(f"{lock.path} is locked by a running process", file=sys.stderr)
+        return STATUS_RECORD_LOCKED
+    identity = ProcessIdentity.of(os.getpid())
+    assert identity is not None, "a running process has a start time"
+    lock.write({**request["fields"], **release_record(), **identity.to_record()})
+    _set_name(request["name"])
+    _disable_core_dumps()
+    if request["kind"] == "relay":
+        _exec_relay(request["spec"], [lock.descriptor, *sockets])
+    claim = pin_to_core(request["cores"])
+    spec = {**request["spec"], "plain_sockets": tuple(sockets)}
+    entry_points[request["kind"]](spec, Path(request["log"]), claim.core if claim else None)
+    return 0
+
+
+def _redirect_output(log: Path) -> None:
+    descriptor = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+    os.dup2(descriptor, 1)
+    os.dup2(descriptor, 2)
+    os.close(descriptor)
+
+
+def _disable_core_dumps() -> None:
+    """Disable core dumps. A process counts as alive until its dump is written, so gigabytes would delay its
+    replacement.
+
+    The limit is one byte, because 0 only prevents dumps to files, not dumps piped to a handler program.
+    """
+    _, hard = resource.getrlimit(resource.RLIMIT_CORE)
+    resource.setrlimit(resource.RLIMIT_CORE, (0 if hard == 0 else 1, hard))
+
+
+def _set_name(name: str) -> None:
+    # The name shown by ps and top is limited to 15 characters.
+    with contextlib.suppress(OSError):
+        Path("/proc/self/comm").write_text(name[:15])
+
+
+def _exec_relay(spec: dict[str, Any], descriptors: list[int]) -> NoReturn:
+    """Exec the relay, which inherits the lock on its pid record and the plain port sockets."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as control:
+        control.setblocking(False)
+        bind_privately(control, Path(spec["control"]))
+        for descriptor in (control.fileno(), *descriptors):
+            os.set_inheritable(descriptor, True)
+        numbers = [str(descriptor) for descriptor in (control.fileno(), *descriptors[1:])]
+        os.execv(spec["program"], ["pycluster-relay", *numbers])

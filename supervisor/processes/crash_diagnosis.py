@@ -1,0 +1,42 @@
+"""Diagnoses why a node exited unexpectedly, as far as that is visible from outside."""
+
+import signal
+from pathlib import Path
+
+from pycluster.supervisor.processes.log_tail import last_log_message
+from pycluster.supervisor.processes.process import describe_status
+
+VMSTAT = Path("/proc/vmstat")
+CRASH_LOOP_THRESHOLD = 3
+"""This many consecutive crashes without a stable period count as a crash loop."""
+
+
+class CrashDiagnoser:
+    """Detects OOM kills from the kernel's counter, which does not identify the killed process."""
+
+    def __init__(self) -> None:
+        self._oom_kills = oom_kill_count()
+
+    def reason(self, exit_status: int | None, failures: int, log: Path) -> str:
+        """Return a diagnosis of a crash for the user, or an empty string if a restart is likely to succeed.
+
+        Args:
+            exit_status: The exit status; negative for a signal, None if unknown.
+            failures: The number of consecutive crashes, including this one.
+            log: The node's log file.
+        """
+        before, self._oom_kills = self._oom_kills, oom_kill_count()
+        if exit_status == -signal.SIGKILL and self._oom_kills > before:
+            return "killed by the OOM killer: limit its memory with --maxmemory"
+        if failures < CRASH_LOOP_THRESHOLD:
+            return ""
+        return f"crashing repeatedly: {last_log_message(log) or describe_status(exit_status)} ({log})"
+
+
+def oom_kill_count() -> int:
+    """Return the number of OOM kills since boot, or 0 if the kernel does not report it."""
+    try:
+        lines = VMSTAT.read_text().splitlines()
+    except OSError:
+        return 0
+    return next((int(line.split()[1]) for line in lines if line.startswith("oom_kill ")), 0)

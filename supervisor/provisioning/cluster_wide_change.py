@@ -1,0 +1,193 @@
+"""Changes cluster-wide settings in two phases: every host validates the change, then it is committed."""
+
+import time
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
+
+import trio
+
+from pycluster.bus.runner.runner import COULD_NOT_DECIDE
+from pycluster.bus.runner.shared_lease import host_display_name
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
+from pycluster.cluster.map.cluster_settings import ClusterSettings
+from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT, ChangeSettings
+from pycluster.cluster.messages.requests import RequestDone
+from pycluster.cluster.messages.settings import (
+    AwaitSettings,
+    ChangeSettingsRequest,
+    SettingsReply,
+    SettingsRequest,
+    ValidateSettings,
+)
+from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import NOTHING_CHANGED, InputError, SupervisorError
+from pycluster.supervisor.wording import group_by_problem, join_with_and
+
+ATTEMPTS_MAX = 5
+ATTEMPT_INTERVAL_S = 0.1
+"""Retry limits for a change that loses the race against a concurrent one and has to be recomputed."""
+REPLY_TIMEOUT_S = 10.0
+"""Timeout for this host's bus, which uses a shorter timeout for other hosts."""
+
+
+class PartiallyAppliedError(SupervisorError):
+    """The change was committed, or may still be, but not all nodes have applied it."""
+
+
+class UnresponsiveHostsError(SupervisorError):
+    """Some hosts are not responding and are not fenced yet. Nothing was changed."""
+
+
+class _ConcurrentChangeError(SupervisorError):
+    """The settings were changed concurrently after this change was computed."""
+
+
+def change_cluster_wide(
+    directory: ClusterDirectory, build_change: Callable[[ClusterSettings], ChangeSettings]
+) -> list[str]:
+    """Change the cluster-wide settings, and block until the nodes have applied them.
+
+    `build_change` computes the change from the current settings. Returns a message for each host whose nodes
+    have not applied it yet.
+
+    Raises:
+        InputError: a node cannot apply the change, or its host cannot validate it. Nothing was changed.
+        SupervisorError: the cluster could not commit the change, or nodes rejected it after the commit.
+    """
+    for attempts_left in reversed(range(ATTEMPTS_MAX)):
+        cluster_map = load_cluster_map(directory)
+        change = build_change(cluster_map.settings)
+        _check_utf8(change)
+        try:
+            return trio.run(_change, directory, cluster_map, change)
+        except _ConcurrentChangeError:
+            if not attempts_left:
+                raise
+            time.sleep(ATTEMPT_INTERVAL_S)
+    raise AssertionError("the last attempt returns or raises")
+
+
+def validate_cluster_wide(
+    directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
+) -> None:
+    """Run the checks of `change_cluster_wide` on every host without changing anything; raises the same errors."""
+    _check_utf8(change)
+    trio.run(_validate, directory, cluster_map, change)
+
+
+def _check_utf8(change: ChangeSettings) -> None:
+    """Raise InputError for command-line bytes that the cluster map, which holds text, cannot store."""
+    for name, value in change.given.items():
+        try:
+            (name + value).encode()
+        except UnicodeEncodeError:
+            raise InputError(f"{name}: the name or value is not valid UTF-8") from None
+
+
+async def _validate(directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings) -> None:
+    hosts = [host for host in cluster_map.hosts if not host.is_fenced]
+    validations = await _query_hosts(
+        directory, hosts, lambda host: ValidateSettings(host_id=host.host_id, change=change)
+    )
+    if (error := validation_error(cluster_map, validations)) is not None:
+        raise error
+
+
+async def _change(directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings) -> list[str]:
+    await _validate(directory, cluster_map, change)
+    hosts = [host for host in cluster_map.hosts if not host.is_fenced]
+    request = ChangeSettingsRequest(request_id=0, change=change)
+    try:
+        reply = await query_bus(directory.bus_socket, request, RequestDone, timeout_s=REPLY_TIMEOUT_S)
+    except NoStatusError as exc:
+        raise SupervisorError(f"this host's bus is not responding: {exc}") from exc
+    if reply.problem.startswith(COULD_NOT_DECIDE):
+        # The coordinator keeps trying to commit it.
+        raise PartiallyAppliedError(
+            f"{reply.problem}. The change may still be committed later; check the current value before "
+            "retrying"
+        )
+    if reply.problem == SETTINGS_CONFLICT:
+        raise _ConcurrentChangeError(reply.problem)
+    if reply.problem:
+        raise SupervisorError(reply.problem)
+    applied = await _query_hosts(
+        directory, hosts, lambda host: AwaitSettings(host_id=host.host_id, base_version=change.since)
+    )
+    if any(each.is_failure for each in applied.values()):
+        lines = "; ".join(_problem_lines(cluster_map, applied))
+        raise PartiallyAppliedError(
+            f"the change was committed on all hosts, but some nodes cannot apply it: {lines}"
+        )
+    fenced_notes = [
+        f"host {host_display_name(host)} is unreachable and will apply the change when it returns"
+        for host in cluster_map.hosts
+        if host.is_fenced
+    ]
+    return [*_problem_lines(cluster_map, applied), *fenced_notes]
+
+
+def validation_error(
+    cluster_map: ClusterMap, validations: Mapping[HostId, SettingsReply]
+) -> SupervisorError | None:
+    """Return the error that the hosts' validation replies imply, or None if the change can proceed."""
+    if refusals := {
+        host: each for host, each in validations.items() if each.problem and not each.is_unreachable
+    }:
+        is_failure = all(each.is_failure for each in refusals.values())
+        text = "; ".join(_problem_lines(cluster_map, refusals))
+        text = text if text.endswith("...") else text.removesuffix(".")
+        return (SupervisorError if is_failure else InputError)(f"{text}{NOTHING_CHANGED}")
+    unresponsive = [
+        host
+        for host in cluster_map.hosts
+        if host.host_id in validations and validations[host.host_id].is_unreachable
+    ]
+    if not unresponsive:
+        return None
+    names = join_with_and([f"host {host_display_name(host)}" for host in unresponsive])
+    missing = {host.host_id for host in cluster_map.hosts if host.is_fenced or host in unresponsive}
+    if 2 * len(missing.intersection(cluster_map.voters)) >= len(cluster_map.voters):
+        return UnresponsiveHostsError(f"no quorum of voting hosts: no response from {names}{NOTHING_CHANGED}")
+    return UnresponsiveHostsError(
+        f"no response from {names}{NOTHING_CHANGED}; retry in a few seconds, once the cluster "
+        "has marked the missing hosts as unreachable"
+    )
+
+
+async def _query_hosts(
+    directory: ClusterDirectory,
+    hosts: Collection[HostRecord],
+    build_request: Callable[[HostRecord], SettingsRequest],
+) -> dict[HostId, SettingsReply]:
+    """Query the hosts concurrently."""
+    replies: dict[HostId, SettingsReply] = {}
+
+    async def query_one(host: HostRecord) -> None:
+        query = partial(
+            query_bus, directory.bus_socket, build_request(host), SettingsReply, timeout_s=REPLY_TIMEOUT_S
+        )
+        try:
+            replies[host.host_id] = await query()
+        except NoStatusError as exc:
+            problem = f"this host's bus is not responding ({exc}) or runs an older version"
+            replies[host.host_id] = SettingsReply(problem=problem, is_failure=True)
+
+    async with trio.open_nursery() as tasks:
+        for host in hosts:
+            tasks.start_soon(query_one, host)
+    return replies
+
+
+def _problem_lines(cluster_map: ClusterMap, replies: Mapping[HostId, SettingsReply]) -> list[str]:
+    """Return one line per distinct problem, naming the affected hosts."""
+    found = [
+        (host_display_name(host), replies[host.host_id].problem)
+        for host in cluster_map.hosts
+        if host.host_id in replies and replies[host.host_id].problem
+    ]
+    if len(cluster_map.hosts) == 1:
+        return [problem for _name, problem in found]
+    return [f"host {line}" for line in group_by_problem(found, ": ")]

@@ -1,0 +1,157 @@
+"""Applies the options of `up` on a running cluster to all hosts, like `config set` and `acl set`.
+
+Settings that name files or addresses stay local, as do those that the bus also uses. So does a setting that
+already differs between hosts (for example because one has more memory), as the difference is presumably
+intended.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.cluster_settings import ClusterSettings
+from pycluster.cluster.map.setting_changes import ChangeSettings
+from pycluster.runtime.redis_conf import split_args
+from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, USERS, each_line
+from pycluster.supervisor.diagnostics.cluster_settings import query_settings
+from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.member_names import member_display_name
+from pycluster.supervisor.errors import NOTHING_CHANGED, SupervisorError
+from pycluster.supervisor.provisioning.cluster_wide_change import (
+    PartiallyAppliedError,
+    UnresponsiveHostsError,
+    change_cluster_wide,
+)
+from pycluster.supervisor.provisioning.joining import UNIFORM_SETTINGS
+from pycluster.supervisor.provisioning.settings_validation import cluster_wide_restriction
+from pycluster.supervisor.settings.settings import merge_partial_settings
+from pycluster.supervisor.settings.user_rules import apply_user_rules
+from pycluster.supervisor.wording import join_with_and
+
+BUS_SETTINGS = frozenset({*UNIFORM_SETTINGS, "cluster-migration-barrier", "cluster-allow-replica-migration"})
+"""Settings that may also affect the bus, which only reads them at startup."""
+
+
+def apply_to_all_hosts(
+    directory: ClusterDirectory, config: ClusterConfig, given: Mapping[str, str]
+) -> list[str]:
+    """Apply the eligible settings of an `up` on a running cluster to all hosts. Blocks.
+
+    Returns messages for the user. Settings that are not applied here remain local to this host.
+
+    Raises:
+        SupervisorError: an existing cluster-wide value cannot be changed, or users would change while a host
+            is unresponsive. Nothing has been changed.
+    """
+    cluster_map = load_cluster_map(directory)
+    others = {name: value for name, value in given.items() if name not in (USERS, "requirepass")}
+    settings = {name: others[name] for name in sorted(cluster_wide_names(config, cluster_map, others))}
+    users = _changed_users(config, given, has_hosts=len(cluster_map.hosts) > 1)
+    if not settings and not users:
+        return []
+
+    def build_change(common: ClusterSettings) -> ChangeSettings:
+        parts = merge_partial_settings(config.with_cluster_wide(common).settings, settings)
+        return ChangeSettings(since=common.version, given={**parts, **users})
+
+    try:
+        pending_notes = change_cluster_wide(directory, build_change)
+    except PartiallyAppliedError:
+        raise
+    except SupervisorError as exc:
+        # Do not fall back to a local change: a returning host would never receive it and would accept revoked
+        # credentials indefinitely.
+        if config.common.keys() & {*settings, *users} or (users and isinstance(exc, UnresponsiveHostsError)):
+            raise
+        reason = str(exc).removesuffix(NOTHING_CHANGED)
+        return [
+            f"applying {join_with_and([*settings, *users])} to this host only, because the cluster-wide change "
+            f"failed: {reason}"
+        ]
+    return [
+        *(f"{name} is now {value or 'none'} on all hosts" for name, value in settings.items()),
+        *(f"{name} was {'updated' if rules else 'deleted'} on all hosts" for name, rules in users.items()),
+        *pending_notes,
+    ]
+
+
+def _changed_users(config: ClusterConfig, given: Mapping[str, str], *, has_hosts: bool) -> dict[str, str]:
+    """Return the rules of the users to change cluster-wide, keyed by their names in the cluster map. Empty
+    rules delete the user.
+    """
+    rules = {name: ["reset", *each] for name, *each in _parse_users(given.get(USERS, ""))}
+    if given.get(USERS) == "":
+        login = f">{password}" if (password := config.settings.get("requirepass")) else "nopass"
+        rules[DEFAULT_USER] = ["reset", "on", login, "allkeys", "allchannels", "allcommands"]
+    # Nodes that join by password need it in plaintext, but ACL users store only its hash.
+    if "requirepass" in given and not (
+        config.takes_guests and USER_SETTING_PREFIX + DEFAULT_USER not in config.common
+    ):
+        login = f">{given['requirepass']}" if given["requirepass"] else "nopass"
+        rules.setdefault(DEFAULT_USER, []).extend(["resetpass", login])
+    if not has_hosts:
+        rules = {name: each for name, each in rules.items() if USER_SETTING_PREFIX + name in config.common}
+    users = {name: _merged_rules(config, name, each) for name, each in rules.items()}
+    existing = {name for name, *_rules in _parse_users(config.settings.get(USERS, ""))}
+    changed = {
+        name: each
+        for name, each in users.items()
+        if name not in {*existing, DEFAULT_USER} or each != _merged_rules(config, name, [])
+    }
+    if USERS in given and has_hosts:
+        # `up --user` lists all users that `up` manages, so omitted ones are deleted. The default user changes
+        # only if it is listed.
+        before = {name for name, *_rules in _parse_users(config.given.get(USERS, ""))}
+        changed |= dict.fromkeys(before & existing - users.keys() - {DEFAULT_USER}, "")
+    return {USER_SETTING_PREFIX + name: each for name, each in changed.items()}
+
+
+def _merged_rules(config: ClusterConfig, name: str, rules: Sequence[str]) -> str:
+    """Return a user's complete rules after applying `rules`."""
+    return apply_user_rules(config.settings, name, rules).partition(" ")[2]
+
+
+def _parse_users(lines: str) -> Iterable[list[str]]:
+    return map(split_args, each_line(lines))
+
+
+def cluster_wide_names(config: ClusterConfig, cluster_map: ClusterMap, given: Mapping[str, str]) -> set[str]:
+    """Return the names of the changed settings that should be applied cluster-wide."""
+    changed = {name for name, value in given.items() if config.settings.get(name) != value}
+    common = changed & config.common.keys()
+    if len(cluster_map.hosts) == 1:
+        return common
+    others = {name for name in changed - common if not cluster_wide_restriction(name)}
+    if _affects_bus(config, {name: given[name] for name in others}):
+        others -= BUS_SETTINGS
+    return common | (others - _differing_between_hosts(config, cluster_map, others))
+
+
+def _affects_bus(config: ClusterConfig, settings: Mapping[str, str]) -> bool:
+    after = config.with_cluster_wide_change(settings)
+    return spec_fields_from_settings(after.settings) != spec_fields_from_settings(config.settings)
+
+
+def _differing_between_hosts(
+    config: ClusterConfig, cluster_map: ClusterMap, names: Collection[str]
+) -> set[str]:
+    """Return the settings whose values differ between hosts."""
+    if not names:
+        return set()
+    reports, _unresponsive = query_settings(config, cluster_map, sorted(names))
+    hosts = {
+        member_display_name(member, config): member.host_id
+        for member in cluster_map.members
+        if not cluster_map.shards_by_id[member.shard_id].plain_port
+    }
+    differing = set()
+    for each in reports:
+        values: dict[str, Counter[str]] = {}
+        for node, host_id in hosts.items():
+            values.setdefault(host_id, Counter())[each.others.get(node, each.value)] += 1
+        if len({counter.most_common(1)[0][0] for counter in values.values()}) > 1:
+            differing.add(each.name)
+    return differing

@@ -1,0 +1,69 @@
+"""Checks that `databases` can be lowered, which requires the removed databases to be empty."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from pycluster.supervisor.connections.probe import Target, probe_nodes
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, file_error
+
+# The engine's default, which matches Redis.
+DATABASES_DEFAULT = 16
+
+
+def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
+    """Check that no node has keys in a database that `after` removes.
+
+    Such a node could neither load its data nor replicate from a primary that has it. For stopped nodes, the
+    RDB files are scanned, with no time limit.
+
+    Raises:
+        InputError: a node has such keys, or cannot be checked.
+    """
+    count = databases_count(after.settings)
+    if count >= databases_count(before.settings):
+        return
+    # Sharded nodes only have database 0.
+    plans = [plan for plan in before.nodes if plan.plain_port]
+    alive = adoption.running_nodes(directory, before) if plans else {}
+    running_plans = [plan for plan in plans if plan.node_id in alive]
+    for plan, reply in zip(
+        running_plans,
+        probe_nodes([Target.for_local_node(before, plan) for plan in running_plans]),
+        strict=True,
+    ):
+        if reply is None or reply.is_loading:
+            raise InputError(
+                f"--databases {count}: cannot check which databases node {plan.name} uses, because it "
+                "is loading or not responding; try again later"
+            )
+        _check(plan, count, {number: state.keys_count for number, state in reply.databases.items()})
+    for plan in plans:
+        if plan.node_id not in alive:
+            for dump in directory.node_directory(plan).rglob("*.rdb"):
+                _check(plan, count, _keys_in(dump))
+
+
+def databases_count(settings: Mapping[str, str]) -> int:
+    """Return the number of databases under these settings."""
+    return int(settings.get("databases", DATABASES_DEFAULT))
+
+
+def _keys_in(dump: Path) -> dict[int, int]:
+    from pycluster.node._engine import check_rdb
+
+    try:
+        return {number: keys for number, (keys, _expires) in check_rdb(dump)["databases"].items()}
+    except OSError as exc:
+        raise file_error(f"cannot read {dump}", exc) from exc
+
+
+def _check(plan: NodePlan, count: int, keys: Mapping[int, int]) -> None:
+    highest = max((number for number, keys_count in keys.items() if keys_count), default=0)
+    if highest >= count:
+        raise InputError(
+            f"--databases {count} is too low: node {plan.name} has keys in database {highest}; use "
+            f"at least --databases {highest + 1}"
+        )

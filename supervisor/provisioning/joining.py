@@ -1,0 +1,334 @@
+"""Adds this host to a cluster that runs on other hosts, for `up --join`."""
+
+import time
+from collections.abc import Iterable, Mapping
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
+from typing import TYPE_CHECKING, Self, TypeVar
+
+import attrs
+
+from pycluster.bus.spec import NODE_TIMEOUT_MS
+from pycluster.runtime import clock
+from pycluster.runtime.bind import PORT_MAX, is_loopback
+from pycluster.runtime.user_lines import USERS, each_line, user_name, with_password
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, file_error
+from pycluster.supervisor.settings import tls_settings
+
+if TYPE_CHECKING:
+    from pycluster.bus.peers.handshake import PeerIdentity
+    from pycluster.cluster.map.cluster_map import ClusterMap
+    from pycluster.cluster.messages.join import ClusterInfoReply, ClusterSecrets, NodeSlots
+
+REPLY_TIMEOUT_S = 10
+ELECTION_TIMEOUT_MS, POLL_INTERVAL_S = 15_000, 0.5
+"""How long to wait for a new coordinator after the current one is lost, and how often to poll."""
+UNIFORM_SETTINGS = {
+    "consistency": "eventual",
+    "ack-replicas": "1",
+    "cluster-node-timeout": str(NODE_TIMEOUT_MS),
+    "appendonly": "no",
+    "appendfsync": "everysec",
+}
+"""Settings that must match on all hosts because the coordinator relies on them, with their defaults."""
+PER_HOST_SETTINGS = ("aclfile", "unixsocket", "dir", *tls_settings.PER_HOST_SETTINGS)
+"""Settings that name local files, and so are not copied from other hosts."""
+
+T = TypeVar("T")
+
+
+class TlsRequiredError(InputError):
+    """The other hosts only accept TLS connections."""
+
+
+class UnreachableError(InputError):
+    """The connection failed, so no request was sent."""
+
+
+@attrs.frozen(kw_only=True)
+class JoinTarget:
+    """The address of one of the cluster's buses, and the secret needed to join.
+
+    With `uses_password`, `secret` is the nodes' password instead. `settings` are this host's own; their TLS
+    settings determine how to connect. With `makes_certificate`, the certificate is generated instead of
+    configured.
+    """
+
+    host: str
+    port: int
+    secret: str = attrs.field(repr=False)
+    uses_password: bool = False
+    settings: Mapping[str, str] = attrs.field(factory=dict, repr=False)
+    makes_certificate: bool = False
+
+    @classmethod
+    def parse(
+        cls, address: str, secret: str, settings: Mapping[str, str], *, makes_certificate: bool = False
+    ) -> Self:
+        """Parse the value of `--join`. Raises `InputError`."""
+        host, _, port = address.rpartition(":")
+        host = host.removeprefix("[").removesuffix("]")
+        if not host or not port.isdecimal() or not 0 < int(port) <= PORT_MAX:
+            raise InputError(f"--join {address!r}: expected HOST:BUSPORT")
+        return cls(
+            host=host,
+            port=int(port),
+            secret=secret,
+            settings=settings,
+            makes_certificate=makes_certificate,
+        )
+
+    def __str__(self) -> str:
+        return f"{self.host}:{self.port}"
+
+
+@attrs.define
+class JoiningHost:
+    """The state of this host while it joins a cluster."""
+
+    target: JoinTarget
+    identity: "PeerIdentity"
+    cluster: "ClusterInfoReply"
+
+    @classmethod
+    def contact(cls, target: JoinTarget, *, bind_host: str, announce_host: str, bus_port: int) -> Self:
+        """Contact the cluster and fetch its description.
+
+        Raises:
+            InputError: the cluster does not respond, the secret is wrong, or its hosts could not reach this
+                one.
+        """
+        from pycluster.bus.peers.handshake import PeerIdentity
+        from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
+        from pycluster.cluster.view import WILDCARD_HOSTS
+
+        new_identity = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
+        query = partial(
+            _query_bus, identity=new_identity, request=ClusterInfoRequest(), kind=ClusterInfoReply
+        )
+        try:
+            cluster, secrets, local_host = query(target)
+        except TlsRequiredError as refusal:
+            # Retry with a generated certificate, so that the user need not know that the cluster uses
+            # `--tls`.
+            if target.settings.get("tls-cert-file") or target.uses_password:
+                raise
+            target = attrs.evolve(target, makes_certificate=True)
+            try:
+                cluster, secrets, local_host = query(target)
+            except InputError:
+                raise refusal from None
+        if secrets is not None:
+            cluster = attrs.evolve(cluster, secret=secrets.secret, settings=secrets.settings)
+        if not announce_host and is_loopback(bind_host) and not is_loopback(local_host):
+            raise InputError(
+                f"the cluster's other hosts cannot reach nodes that listen on {bind_host}; add "
+                f"--bind {local_host}"
+            )
+        host = announce_host or (local_host if bind_host in WILDCARD_HOSTS else bind_host)
+        return cls(target, attrs.evolve(new_identity, bus_host=host, bus_port=bus_port), cluster)
+
+    def settings(self, up_options: Mapping[str, str]) -> dict[str, str]:
+        """Merge the cluster's settings with this host's options. Raises `InputError` if they conflict."""
+        shared = self.cluster.settings
+        for name, default in UNIFORM_SETTINGS.items():
+            cluster_value = shared.get(name, default)
+            if up_options.get(name, cluster_value) != cluster_value:
+                raise InputError(
+                    f"--{name} must be the same on all hosts, and the cluster uses --{name} {cluster_value}"
+                )
+        settings = {name: value for name, value in shared.items() if name not in PER_HOST_SETTINGS} | {
+            **up_options
+        }
+        if USERS in up_options:
+            # Keep the cluster's users in addition to those that this host defines.
+            named = each_line(up_options[USERS])
+            names = {user_name(line) for line in named}
+            inherited = [line for line in each_line(shared.get(USERS, "")) if user_name(line) not in names]
+            lines = "\n".join(inherited)
+            if "requirepass" in up_options:
+                lines = with_password(lines, up_options["requirepass"])
+            settings[USERS] = "\n".join([*each_line(lines), *named])
+        return settings
+
+    def with_certificate(self, config: ClusterConfig) -> ClusterConfig:
+        """Return `config` with a generated certificate enabled if the other hosts generate theirs."""
+        if not self.cluster.generates_certificates or config.settings.get("tls-cert-file"):
+            return config
+        return config.with_own_certificate(self.cluster.tls_names)
+
+    def plan(self, *, port: int, nodes: int | None, primaries: int) -> tuple[NodePlan, ...]:
+        """Plan this host's nodes: new primaries without slots first, then replicas of existing primaries.
+
+        If `nodes` is None, there is one replica for each shard that can be replicated.
+        """
+        from pycluster.cluster.controller.replica_placement import (
+            primaries_to_replicate,
+            replicable_shard_count,
+        )
+
+        cluster_map = self.cluster.cluster_map
+        count = primaries + replicable_shard_count(cluster_map) if nodes is None else nodes
+        primary_ids = primaries_to_replicate(cluster_map, self.identity.host_id, count - primaries)
+        plain_ports = {shard.primary_id: shard.plain_port for shard in cluster_map.shards}
+        roles = [*(None for _ in range(count - len(primary_ids))), *primary_ids]
+        return tuple(
+            NodePlan(
+                node_id=clock.new_node_id(),
+                port=port + index,
+                replica_of=primary_id,
+                plain_port=plain_ports[primary_id] if primary_id else 0,
+            )
+            for index, primary_id in enumerate(roles)
+        )
+
+    @property
+    def plain_ports(self) -> tuple[int, ...]:
+        """The cluster's plain ports, on which every host listens."""
+        return tuple(shard.plain_port for shard in self.cluster.cluster_map.shards if shard.plain_port)
+
+    def join(
+        self, config: ClusterConfig, slots: Iterable["NodeSlots"] = ()
+    ) -> tuple["ClusterMap", ClusterConfig]:
+        """Join the cluster with the nodes of `config` and the slots that they own.
+
+        Returns the first cluster map that includes this host, and the updated config. Call `write_joined_state` next.
+
+        Raises:
+            InputError: the cluster rejected this host. Nothing was changed.
+        """
+        from pycluster.bus.runner.runner import COULD_NOT_DECIDE
+        from pycluster.cluster.messages.join import JoinReply, JoinRequest
+        from pycluster.supervisor.directory.bus_state import to_planned_nodes
+
+        request = JoinRequest(nodes=tuple(to_planned_nodes(config, config.nodes)), slots=tuple(slots))
+        deadline_ms = clock.monotonic_ms() + ELECTION_TIMEOUT_MS
+        while True:
+            peer = self._coordinator()
+            try:
+                addressed_request = attrs.evolve(request, contacted_address=peer.host)
+                reply, secrets, _ = _query_bus(peer, self.identity, addressed_request, JoinReply)
+            except UnreachableError:
+                if peer == self.target or clock.monotonic_ms() > deadline_ms:
+                    raise
+                # The coordinator may be the dead host that this one replaces; the other hosts will soon elect
+                # a new one.
+                time.sleep(POLL_INTERVAL_S)
+                self._refresh_coordinator()
+                continue
+            # Hosts that have just started or lost their coordinator may have elected another in the meantime.
+            is_undecided = reply.problem.startswith(COULD_NOT_DECIDE) and clock.monotonic_ms() <= deadline_ms
+            if not (is_undecided and self._refresh_coordinator()):
+                break
+        if reply.cluster_map is None:
+            raise InputError(f"the cluster rejected this host: {reply.problem}")
+        if secrets is not None:
+            config = attrs.evolve(config, secret=secrets.secret, bus_secret=secrets.bus_secret)
+        return reply.cluster_map, attrs.evolve(config, cluster_id=reply.cluster_map.cluster_id)
+
+    def _refresh_coordinator(self) -> bool:
+        """Look up the current coordinator. Return True if it has changed."""
+        from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
+
+        newer, _, _ = _query_bus(self.target, self.identity, ClusterInfoRequest(), ClusterInfoReply)
+        before, self.cluster = self.cluster, attrs.evolve(self.cluster, coordinator=newer.coordinator)
+        return newer.coordinator != before.coordinator
+
+    def _coordinator(self) -> JoinTarget:
+        """Return where to send the join request: the coordinator if it has an address, otherwise the `--join`
+        host.
+        """
+        record = self.cluster.cluster_map.hosts_by_id.get(self.cluster.coordinator)
+        if record is None or not record.bus_port:
+            return self.target
+        return attrs.evolve(self.target, host=record.bus_host, port=record.bus_port)
+
+
+def write_joined_state(
+    directory: ClusterDirectory, config: ClusterConfig, cluster_map: "ClusterMap", host_id: str
+) -> None:
+    """Write the state and config files of a host that has joined. Its bus must not be running.
+
+    Raises:
+        SupervisorError: the directory cannot be written.
+    """
+    from pycluster.cluster.consensus.persistent_state import initial_state
+    from pycluster.files.initial_state import STATE_NAME
+    from pycluster.files.state_file import StateFile
+
+    try:
+        StateFile(directory.path / STATE_NAME).save(initial_state(cluster_map, host_id))
+    except OSError as exc:
+        raise file_error(f"cannot write to {directory.path}", exc) from exc
+    directory.write(config)
+
+
+def fetch_secrets(peer: JoinTarget) -> "ClusterSecrets | None":
+    """Fetch another host's secrets. Return None if it does not respond or does not support rotating them."""
+    from pycluster.bus.peers.handshake import PeerIdentity
+    from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
+
+    identity = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
+    try:
+        _reply, secrets, _local_host = _query_bus(peer, identity, ClusterInfoRequest(), ClusterInfoReply)
+    except InputError:
+        return None
+    return secrets
+
+
+def _query_bus(
+    peer: JoinTarget, identity: "PeerIdentity", request: object, kind: type[T]
+) -> tuple[T, "ClusterSecrets | None", str]:
+    """Send a request to a bus. Return the reply, the secrets in it, and the connection's local address.
+
+    Raises:
+        InputError: the peer does not respond, or is not a cluster bus.
+    """
+    import trio
+
+    from pycluster.bus.peers.handshake import PeerError
+    from pycluster.bus.peers.stream import call, call_as_guest, reason_of
+    from pycluster.bus.peers.tls import ONLY_TLS, HostTls
+    from pycluster.cluster.messages.join import ClusterSecrets
+    from pycluster.cluster.messages.local import MessageError, decode, encode
+    from pycluster.runtime.frames import FrameError
+
+    is_connected = False
+
+    async def query() -> tuple[T, ClusterSecrets | None, str]:
+        nonlocal is_connected
+        connect = call_as_guest if peer.uses_password else call
+        with trio.fail_after(REPLY_TIMEOUT_S):
+            tls = HostTls(settings)
+            async with await connect(peer.host, peer.port, identity, peer.secret, tls) as stream:
+                is_connected = True
+                await stream.send(encode(request))
+                frame = await stream.receive()
+        reply = None if frame is None else decode(frame)
+        if not isinstance(reply, kind):
+            raise PeerError("the peer closed the connection")
+        hidden = getattr(reply, "hidden", b"")
+        secrets = ClusterSecrets.from_json(stream.decrypt(hidden)) if hidden else None
+        return reply, secrets, stream.local_host
+
+    try:
+        with _tls_settings(peer) as settings:
+            return trio.run(query)
+    except (PeerError, FrameError, MessageError, trio.BrokenResourceError) as exc:
+        error_type = TlsRequiredError if str(exc) == ONLY_TLS else InputError
+        raise error_type(f"cannot join the cluster at {peer}: {exc}") from exc
+    except (OSError, trio.TooSlowError) as exc:
+        reason = "timed out" if isinstance(exc, trio.TooSlowError) else reason_of(exc)
+        error_type = InputError if is_connected else UnreachableError
+        raise error_type(f"cannot reach a cluster bus at {peer}: {reason}") from exc
+
+
+def _tls_settings(peer: JoinTarget) -> AbstractContextManager[Mapping[str, str]]:
+    """Return a context manager that yields the TLS settings for the outgoing connection."""
+    if not peer.makes_certificate:
+        return nullcontext(peer.settings)
+    from pycluster.runtime.own_certificate import passing_certificate
+
+    return passing_certificate(peer.secret)

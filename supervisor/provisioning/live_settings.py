@@ -1,0 +1,230 @@
+"""Changes the settings of running nodes with CONFIG SET, or with a restart for immutable settings."""
+
+from collections.abc import Callable, Collection, Mapping
+
+import attrs
+import hiredis
+
+from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError, split_args
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, each_line, users_in_setting_names
+from pycluster.supervisor.connections.probe import Target, execute
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import effective_settings
+from pycluster.supervisor.errors import InputError, file_error
+from pycluster.supervisor.settings.user_rules import apply_user_rules
+from pycluster.supervisor.wording import group_by_problem
+
+# The error text for a setting that is only read at startup.
+_IMMUTABLE = "can't set immutable config"
+# The error prefix of a node that is running a script.
+_BUSY = "BUSY"
+
+
+@attrs.frozen
+class ApplyResult:
+    """The result of changing the settings of running nodes.
+
+    Attributes:
+        to_restart: Nodes that need a restart to apply the whole change.
+        problems: Messages about nodes that keep their old settings for another reason.
+        unapplied_settings: By node id, the settings that were not applied because the node did not respond.
+        settings_rejected: True if a node rejected a setting.
+    """
+
+    to_restart: tuple[NodePlan, ...] = ()
+    problems: tuple[str, ...] = ()
+    unapplied_settings: Mapping[str, Collection[str]] = attrs.field(factory=dict)
+    settings_rejected: bool = False
+
+
+def ack_replicas_delta(before: ClusterConfig, after: ClusterConfig) -> int:
+    """Return the change in the number of replicas that must acknowledge each write.
+
+    The coordinator must never assume more acknowledgements than writes really get. So an increase is applied
+    to the nodes first, and a decrease to the bus first.
+    """
+    return int(
+        spec_fields_from_settings(after.settings)["ack_replicas"]
+        - spec_fields_from_settings(before.settings)["ack_replicas"]
+    )
+
+
+def apply_to_running_nodes(
+    directory: ClusterDirectory,
+    before: ClusterConfig,
+    after: ClusterConfig,
+    *,
+    dropped: Collection[str] = (),
+    only: Collection[NodePlan] = (),
+) -> ApplyResult:
+    """Apply the changed settings to all running nodes. Blocks until each has replied or timed out.
+
+    `only` restricts the change to these nodes. `dropped` names settings to apply even if unchanged: those
+    whose per-node overrides were removed (`drop_kept`), or whose files have new contents. If it names
+    individual users (`user NAME`), all other users are left untouched.
+    """
+    # A node reports its address to the bus only once, when it joins.
+    address_changed = before.public_host != after.public_host
+    to_restart: list[NodePlan] = []
+    problems: list[tuple[str, str]] = []
+    unapplied_settings: dict[str, Collection[str]] = {}
+    settings_rejected = False
+    selected_users = users_in_setting_names(dropped)
+    # A node receives its listening sockets only at startup.
+    ports_changed = {
+        plan
+        for plan in before.nodes
+        if before.memcached_databases(plan.plain_port) != after.memcached_databases(plan.plain_port)
+    }
+    changes_by_node = {
+        plan: changes
+        for plan in only or before.nodes
+        if (changes := changed_settings(before, after, plan, dropped))
+        or address_changed
+        or plan in ports_changed
+    }
+    alive = adoption.running_nodes(directory, before) if changes_by_node else {}
+    for plan, changes in changes_by_node.items():
+        if plan.node_id not in alive:
+            continue
+        lines = changes.pop(USERS, None)
+        changed_users = (
+            () if lines is None else [USER_SETTING_PREFIX + name for name in selected_users] or [USERS]
+        )
+        names = (*changes, *changed_users)
+        target = Target.for_local_node(before, plan)
+        try:
+            errors = [
+                *_config_set(target, changes),
+                *_change_users(target, lines, after.settings, selected_users),
+            ]
+        except OSError as exc:
+            errors = [f"{_BUSY} {exc}"]
+        if busy := [text for text in errors if text.startswith(_BUSY)]:
+            reason = busy[0].removeprefix(_BUSY).strip()
+            errors = [f"not responding ({reason}); the settings will be applied once it responds"]
+            unapplied_settings[plan.node_id] = names
+        if address_changed or plan in ports_changed or any(_IMMUTABLE in text for text in errors):
+            to_restart.append(plan)
+        settings_rejected |= not busy and any(_IMMUTABLE not in text for text in errors)
+        problems += [(plan.name, text) for text in errors if _IMMUTABLE not in text]
+    return ApplyResult(
+        tuple(to_restart), tuple(group_by_problem(problems, ": ")), unapplied_settings, settings_rejected
+    )
+
+
+def changed_settings(
+    before: ClusterConfig, after: ClusterConfig, plan: NodePlan, dropped: Collection[str] = ()
+) -> dict[str, str]:
+    """Return the settings of one node that differ between the two configs or are in `dropped`."""
+    from pycluster.node.opening import member_settings
+
+    old, new = (member_settings(effective_settings(config, plan)) for config in (before, after))
+    if users_in_setting_names(dropped):
+        dropped = {USERS, *(name for name in dropped if not name.startswith(USER_SETTING_PREFIX))}
+    for name in {*old, *dropped} - new.keys():
+        new[name] = "" if name == USERS else setting_default(name)
+    return {name: value for name, value in new.items() if old.get(name) != value or name in dropped}
+
+
+def setting_default(name: str) -> str:
+    """Return the engine's default value for a setting."""
+    from pycluster.node._engine import Engine
+
+    engine = Engine()
+    try:
+        return engine.config_get(name)[name]
+    finally:
+        engine.close()
+
+
+def drop_node_overrides(
+    directory: ClusterDirectory, config: ClusterConfig, settings_for: Callable[[NodePlan], Mapping[str, str]]
+) -> dict[str, str]:
+    """Remove the per-node overrides, saved by CONFIG REWRITE, of settings that are now set for the cluster.
+
+    Returns the removed setting names, each with the affected nodes. Raises `SupervisorError`.
+    """
+    if not any((directory.node_directory(plan) / KEPT_NAME).exists() for plan in config.nodes):
+        return {}
+    from pycluster.node.kept_settings import drop_kept, follow_password
+
+    dropped: dict[str, str] = {}
+    for plan in config.nodes:
+        given = settings_for(plan)
+        # An ACL file replaces all users saved by CONFIG REWRITE.
+        for name in [*given, *([USERS] if given.get("aclfile") else [])]:
+            folder = directory.node_directory(plan)
+            try:
+                found = bool(drop_kept(folder, [name]))
+                if name == "requirepass":
+                    found |= follow_password(folder, given[name])
+            except ConfigFileError as exc:
+                raise InputError(f"{folder / KEPT_NAME}: {exc}") from exc
+            except OSError as exc:
+                raise file_error(f"cannot change {folder / KEPT_NAME}", exc) from exc
+            if found:
+                dropped[name] = f"{dropped[name]}, {plan.name}" if name in dropped else plan.name
+    return dropped
+
+
+def user_commands(lines: str, password: str) -> list[tuple[str, ...]]:
+    """Return the ACL commands that define these users. The default user is reset to its defaults unless it is
+    listed.
+    """
+    login = f">{password}" if password else "nopass"
+    rules = {"default": ["on", login, "allkeys", "allchannels", "allcommands"]}
+    rules |= {name: given for name, *given in map(split_args, each_line(lines))}
+    return [("ACL", "SETUSER", name, "reset", *given) for name, given in rules.items()]
+
+
+def _change_users(
+    target: Target, lines: str | None, settings: Mapping[str, str], selected_users: Collection[str]
+) -> list[str]:
+    """Replace a node's users with those in `lines`, and return the errors. Raises `OSError`.
+
+    If `selected_users` is not empty, only the users in it are changed.
+    """
+    if lines is None or settings.get("aclfile"):
+        # Users from an ACL file are loaded by the restart that `aclfile` requires.
+        return []
+    try:
+        commands = [
+            _with_stored_rules(command, settings)
+            for command in user_commands(lines, settings.get("requirepass", ""))
+            if not selected_users or command[2] in selected_users
+        ]
+    except InputError as exc:
+        return [str(exc)]
+    [existing] = execute(target, [("ACL", "USERS")])
+    if not isinstance(existing, list):
+        return [str(existing)]
+    wanted = {command[2] for command in commands}
+    others = [
+        name for name in existing if name not in wanted and (not selected_users or name in selected_users)
+    ]
+    replies = execute(target, [*commands, *([("ACL", "DELUSER", *others)] if others else [])])
+    return [str(reply) for reply in replies if isinstance(reply, hiredis.ReplyError)]
+
+
+def _with_stored_rules(command: tuple[str, ...], settings: Mapping[str, str]) -> tuple[str, ...]:
+    """Rewrite `ACL SETUSER name reset ...` with the rules that `acl set` would store; raises `InputError`.
+
+    This drops rules for commands that pycluster lacks, which a starting node skips but ACL SETUSER refuses.
+    """
+    name, *rules = command[2:]
+    if settings.get("acl-pubsub-default", "").lower() == "allchannels":
+        rules.insert(1, "allchannels")
+    return (*command[:4], *split_args(apply_user_rules({}, name, rules))[1:])
+
+
+def _config_set(target: Target, changes: Mapping[str, str]) -> list[str]:
+    """Apply settings to a node with one CONFIG SET each, and return the errors. Raises `OSError`."""
+    # TLS settings go in one command, because a certificate and its key must change together.
+    tls = [arg for item in changes.items() if item[0].startswith("tls-") for arg in item]
+    pairs = [item for item in changes.items() if not item[0].startswith("tls-")]
+    replies = execute(target, [("CONFIG", "SET", *args) for args in (*pairs, tls) if args])
+    return [str(reply) for reply in replies if isinstance(reply, hiredis.ReplyError)]

@@ -1,0 +1,102 @@
+"""Plans the nodes requested by `add-node`."""
+
+from typing import Any, Self
+
+import attrs
+
+from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.view import NODE_COUNT_MAX
+from pycluster.runtime import clock
+from pycluster.runtime.bind import PORT_MAX
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.member_names import find_member
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.provisioning.ports import bind_errno, free_ports
+from pycluster.supervisor.provisioning.up_options import PORT_DEFAULT
+from pycluster.supervisor.wording import join_truncated
+
+
+@attrs.frozen(kw_only=True)
+class NewNodes:
+    """A request to add nodes.
+
+    Attributes:
+        count: The number of new primaries, or of new replicas if `replica_of` is set.
+        replicas: Replicas per new primary. None means the count that this host was created with, or
+            `ack-replicas` if that is higher.
+        port: The first node's port; the other nodes use consecutive ports. None picks free ports above the
+            cluster's.
+    """
+
+    count: int = 1
+    replicas: int | None = None
+    replica_of: str | None = None
+    port: int | None = None
+
+    @classmethod
+    def from_plain(cls, fields: dict[str, Any]) -> Self:
+        """Parse the request from a control message. Raises `InputError`."""
+        count = fields.get("count")
+        if not isinstance(count, int) or count < 1:
+            raise InputError("count must be a positive integer")
+        others = {name: fields.get(name) for name in ("replicas", "replica_of", "port")}
+        return cls(count=count, **others)
+
+    def plans(self, config: ClusterConfig, cluster_map: ClusterMap) -> tuple[NodePlan, ...]:
+        """Plan the nodes, primaries first.
+
+        Args:
+            config: This host's cluster config.
+            cluster_map: The cluster map.
+
+        Raises:
+            InputError: the request is invalid for this cluster, or the ports are unavailable.
+        """
+        if self.replica_of is not None:
+            if self.replicas is not None:
+                raise InputError(
+                    "--replicas cannot be combined with --replica-of; it only applies to new primaries"
+                )
+            shard = cluster_map.shards_by_id[find_member(self.replica_of, config, cluster_map).shard_id]
+            return tuple(
+                NodePlan(
+                    node_id=clock.new_node_id(),
+                    port=port,
+                    replica_of=shard.primary_id,
+                    plain_port=shard.plain_port,
+                )
+                for port in self._ports(config, self.count)
+            )
+        required = spec_fields_from_settings(config.settings)["ack_replicas"]
+        replicas = max(config.replicas, required) if self.replicas is None else self.replicas
+        # Other hosts can add the replicas later; slots do not move to the new shard before that.
+        if replicas < required and len(cluster_map.hosts) == 1:
+            raise InputError(
+                f"writes must be acknowledged by {required} of the replicas, but each new primary would "
+                f"have {replicas}; increase --replicas"
+            )
+        ports = self._ports(config, self.count * (1 + replicas))
+        primaries = [NodePlan(node_id=clock.new_node_id(), port=port) for port in ports[: self.count]]
+        replica_plans = (
+            NodePlan(node_id=clock.new_node_id(), port=port, replica_of=primaries[index % self.count].node_id)
+            for index, port in enumerate(ports[self.count :])
+        )
+        return (*primaries, *replica_plans)
+
+    def _ports(self, config: ClusterConfig, count: int) -> list[int]:
+        if len(config.nodes) + count > NODE_COUNT_MAX:
+            raise InputError(f"a cluster can have at most {NODE_COUNT_MAX} nodes")
+        taken = {*(plan.port for plan in config.nodes), *config.shared_ports}
+        if self.port is None:
+            first = config.port or PORT_DEFAULT
+            after = max((plan.port for plan in config.nodes), default=first - 1)
+            return free_ports(count, config.bind, after=after, taken=taken)
+        ports = list(range(self.port, self.port + count))
+        if ports[-1] > PORT_MAX:
+            raise InputError(f"{count} nodes starting at port {self.port} would need ports above {PORT_MAX}")
+        in_use = [str(port) for port in ports if port in taken or bind_errno(config.bind, port)]
+        if in_use:
+            subject = f"port {in_use[0]} is" if len(in_use) == 1 else f"ports {join_truncated(in_use)} are"
+            raise InputError(f"{subject} in use; choose other ports with --port")
+        return ports

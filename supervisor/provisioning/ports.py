@@ -1,0 +1,216 @@
+"""Checks which of the host's ports are in use, and finds free ones."""
+
+import errno
+import os
+import socket
+import threading
+from collections.abc import Collection
+
+import attrs
+
+from pycluster.runtime import clock
+from pycluster.runtime.bind import ADDRESS_UNAVAILABLE_ERRNOS, PORT_MAX, resolve_bind
+from pycluster.supervisor.connections.probe import Target
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.port_owner import port_owner_suffix
+from pycluster.supervisor.errors import InputError, StartError, SupervisorError, port_error
+from pycluster.supervisor.hints import BIND_DEFAULT
+from pycluster.supervisor.wording import join_truncated
+
+# Above the common service ports and below Linux's ephemeral range, which starts at 32768.
+FREE_PORTS = range(20_000, 32_000)
+
+
+class _PortCursor:
+    """A cursor that cycles through `FREE_PORTS`, one range at a time."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._next: int | None = None
+
+    def next_start(self, count: int) -> int:
+        """Return the start of the next range of `count` ports. The first range is chosen at random."""
+        with self._lock:
+            # A random start makes concurrent processes try different ports.
+            index = clock.new_rng().randrange(len(FREE_PORTS)) if self._next is None else self._next
+            if index + count > len(FREE_PORTS):
+                index = 0
+            self._next = index + count
+            return FREE_PORTS[index]
+
+
+_port_cursor = _PortCursor()
+
+
+def check_ports(
+    directory: ClusterDirectory,
+    config: ClusterConfig,
+    *,
+    holder: str = "",
+    advice: str = "",
+    plain_advice: str = "",
+) -> None:
+    """Raise `InputError` if the nodes that still have to start cannot listen on their ports.
+
+    `advice` is appended to the error for node ports in use. `plain_advice` is appended to the error for a
+    plain or memcached port, with `{option}` replaced by the option's name. `holder` names the process that
+    holds the ports, as ` by PROCESS`, if the caller knows it.
+    """
+    alive = adoption.running_nodes(directory, config)
+    taken = []
+    for plan in config.nodes:
+        if plan.node_id not in alive:
+            problem = bind_errno(config.bind, plan.port)
+            if problem == errno.EADDRINUSE:
+                taken.append(plan.name)
+            elif problem is not None:
+                raise _listen_error(config, plan.port, problem)
+    if taken:
+        subject = f"port {taken[0]} is" if len(taken) == 1 else f"ports {join_truncated(taken)} are"
+        raise InputError(f"{subject} in use{holder or port_owner_suffix(int(taken[0]))}{advice}")
+    if not alive and adoption.running_bus(directory) is None:
+        check_bus_port(config)
+        # Only checked if nothing is running: the cluster's own processes would pass these sockets on.
+        for plain_port in config.shared_ports:
+            if bind_errno(config.bind, plain_port) == errno.EADDRINUSE:
+                is_plain = all(plain_port != each.port for each in config.memcached_ports)
+                advice = plain_advice.format(option="--plain-port" if is_plain else "--memcached-port")
+                raise InputError(f"port {plain_port} is in use{port_owner_suffix(plain_port)}{advice}")
+
+
+def check_bus_port(config: ClusterConfig) -> None:
+    """Raise `InputError` if a new bus cannot listen on its port for other hosts."""
+    problem = bind_errno(config.bind, config.bus_port) if config.bus_port else None
+    if problem == errno.EADDRINUSE:
+        raise InputError(
+            f"port {config.bus_port} is in use{port_owner_suffix(config.bus_port)}; choose another port with --bus-port"
+        )
+    if problem is not None:
+        raise _listen_error(config, config.bus_port, problem)
+
+
+def with_http_ports(
+    config: ClusterConfig, metrics_port: int | None, console: tuple[str, int] | None
+) -> ClusterConfig:
+    """Return `config` with the metrics and console ports set. 0 disables one, and None leaves it unchanged.
+
+    Raises:
+        InputError: the cluster already uses the port for something else.
+    """
+    if metrics_port is not None:
+        config = attrs.evolve(config, metrics_port=metrics_port)
+    if console is not None:
+        config = attrs.evolve(config, console_bind=console[0], console_port=console[1])
+    taken = {config.bus_port, *(plan.port for plan in config.nodes), *config.shared_ports}
+    for option, port in (("--metrics-port", config.metrics_port), ("--console-port", config.console_port)):
+        if port and port in taken:
+            raise InputError(f"port {port} is already assigned in this cluster; choose another {option}")
+        taken.add(port)
+    return config
+
+
+def parse_console_port(text: str) -> tuple[str, int]:
+    """Parse the value of `--console-port`, `[ADDRESS:]PORT`. Raises `InputError`."""
+    address, _, port = text.rpartition(":")
+    if not port.isdecimal() or int(port) > PORT_MAX:
+        raise InputError(f"--console-port {text!r}: expected PORT or ADDRESS:PORT")
+    return address.removeprefix("[").removesuffix("]"), int(port)
+
+
+def console_url(config: ClusterConfig) -> str:
+    """Return the console's URL for a browser on this host, or an empty string if the console is disabled."""
+    host = Target.from_bind(config.console_bind or BIND_DEFAULT, 0).host
+    shown = f"[{host}]" if ":" in host else host
+    return f"http://{shown}:{config.console_port}/" if config.console_port else ""
+
+
+def check_http_ports(before: ClusterConfig | None, config: ClusterConfig) -> None:
+    """Raise `InputError` if a newly configured metrics or console port cannot be bound."""
+    endpoints = [
+        ("--metrics-port", config.bind, config.metrics_port, before and before.metrics_port),
+        (
+            "--console-port",
+            config.console_bind or BIND_DEFAULT,
+            config.console_port,
+            before and before.console_port,
+        ),
+    ]
+    for option, bind, port, port_before in endpoints:
+        if not port or port == port_before:
+            continue
+        problem = bind_errno(bind, port)
+        if problem == errno.EADDRINUSE:
+            raise InputError(
+                f"port {port} is in use{port_owner_suffix(port)}; choose another port with {option}"
+            )
+        if problem is not None:
+            raise _listen_error(attrs.evolve(config, bind=bind), port, problem)
+
+
+def _listen_error(config: ClusterConfig, port: int, problem: int) -> SupervisorError:
+    advice = ""
+    if problem == errno.EADDRNOTAVAIL:
+        advice = "; --bind must be an address of this machine, or * for all addresses"
+    elif problem == errno.EACCES:
+        advice = "; ports below 1024 require root, so choose other ports with --port"
+    return port_error(f"cannot listen on {config.bind} port {port}: {os.strerror(problem)}{advice}", problem)
+
+
+def free_ports(count: int, bind: str, *, after: int, taken: Collection[int]) -> list[int]:
+    """Return the next `count` free ports above `after`, skipping `taken`. Raises `InputError`."""
+    free: list[int] = []
+    for port in range(after + 1, PORT_MAX + 1):
+        if port not in taken and bind_errno(bind, port) is None:
+            free.append(port)
+            if len(free) == count:
+                return free
+    raise InputError(f"cannot find {count} free ports above {after}")
+
+
+def free_port_range(count: int, host: str = "127.0.0.1") -> int:
+    """Return the first of `count` consecutive free ports.
+
+    A port is reused only after this process has cycled through all others, so that two servers that are about
+    to start do not get the same port.
+
+    Raises:
+        StartError: there is no such range.
+    """
+    for _ in range(len(FREE_PORTS) if count <= len(FREE_PORTS) else 0):
+        start = _port_cursor.next_start(count)
+        if all(bind_errno(host, port) is None for port in range(start, start + count)):
+            return start
+    raise StartError(
+        f"cannot find {count} consecutive free ports between {FREE_PORTS[0]} and {FREE_PORTS[-1]}"
+    )
+
+
+def bind_errno(bind: str, port: int) -> int | None:
+    """Try to listen on the `--bind` addresses. Return the errno on failure, or None."""
+    try:
+        addresses = resolve_bind(bind)
+    except OSError:
+        return errno.EADDRNOTAVAIL
+    problems = [_try_listen(host, port) for host in addresses]
+    missing = [problem for problem in problems if problem in ADDRESS_UNAVAILABLE_ERRNOS]
+    for problem, may_be_missing in zip(problems, addresses.values(), strict=True):
+        if problem is not None and not (may_be_missing and problem in ADDRESS_UNAVAILABLE_ERRNOS):
+            return problem
+    return missing[0] if len(missing) == len(addresses) else None
+
+
+def _try_listen(host: str, port: int) -> int | None:
+    family, kind, protocol, _name, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
+    try:
+        with socket.socket(family, kind, protocol) as attempt:
+            # Like the node, ignore connections of an earlier process that linger in TIME_WAIT.
+            attempt.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            if family == socket.AF_INET6:
+                attempt.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            attempt.bind(address)
+            attempt.listen(1)
+    except OSError as exc:
+        return exc.errno
+    return None

@@ -1,0 +1,217 @@
+"""Validates a cluster-wide settings change against this host's nodes before any node applies it."""
+
+import resource
+from collections.abc import Mapping, Sequence
+
+import hiredis
+
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, users_in_setting_names
+from pycluster.supervisor.connections.probe import Target, execute, reply_to_dict
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.adoption import bus_startup_settings
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import NOEVICTION, POLICY, check_share, effective_settings
+from pycluster.supervisor.errors import NOTHING_CHANGED, InputError
+from pycluster.supervisor.provisioning.eviction_policies import check_no_new_eviction
+from pycluster.supervisor.provisioning.machine import memory_warnings
+from pycluster.supervisor.report.node_replies import info_fields
+from pycluster.supervisor.settings.memory import check_node_limit, parse_size
+from pycluster.supervisor.settings.settings import (
+    MAXCLIENTS_DEFAULT,
+    SECRETS,
+    check_combination,
+    check_names,
+    check_settings,
+)
+from pycluster.supervisor.settings.users import check_no_acl_file
+from pycluster.supervisor.wording import group_by_problem
+
+MAXCLIENTS = "maxclients"
+RESERVED_FDS = 128
+"""File descriptors that a node reserves for purposes other than clients. Must match the engine."""
+PER_HOST_PREFIXES = (
+    "bind",
+    "cluster-announce-",
+    "dbfilename",
+    "replica-announce-",
+    "tls-",
+    "availability-zone",
+)
+"""Name prefixes of the settings that are specific to one host."""
+_CLUSTER_MANAGED = {
+    "dir": "each node has its own folder inside the cluster directory",
+    "port": "a cluster keeps the ports that it was created with",
+    "replicaof": "the cluster manages replication; use CLUSTER REPLICATE to move a replica",
+    "unixsocket": "all nodes would listen on the same socket path",
+}
+"""Settings that no command can change, with the reason."""
+
+
+def check_change(
+    directory: ClusterDirectory, config: ClusterConfig, given: Mapping[str, str], unset: Sequence[str]
+) -> None:
+    """Raise `InputError` if these settings cannot be applied cluster-wide. Queries the running local nodes.
+
+    Raises `SupervisorError` if this host would be unable to store them.
+    """
+    settings = {name: value for name, value in given.items() if not name.startswith(USER_SETTING_PREFIX)}
+    check_names(settings.keys())
+    for name in settings:
+        if problem := cluster_wide_restriction(name):
+            raise InputError(f"{name}: {problem}")
+    check_settings(settings)
+    if users_in_setting_names([*given, *unset]):
+        check_no_acl_file(config.settings)
+    after = config.with_cluster_wide_change(given, unset)
+    check_combination(after.settings)
+    if POLICY not in given:
+        check_no_new_eviction(config, after)
+    if bus_startup_settings(after) != bus_startup_settings(config):
+        options = " ".join(f"--{name} {value}" for name, value in given.items()) or "--NAME VALUE"
+        raise InputError(
+            f"{', '.join([*given, *unset])}: each host's bus also uses this setting and only "
+            f"reads it at startup; run `up {options}` on one host after another"
+        )
+    if notes := [note for note in memory_warnings(after) if note not in memory_warnings(config)]:
+        raise InputError("; ".join(notes))
+    if "maxmemory" in (*given, *unset):
+        _check_limit(after, given.get("maxmemory"))
+    names = [each for each in (*given, *unset) if not each.startswith(USER_SETTING_PREFIX)]
+    check_nodes(directory, after, names)
+    # Skip the check for user changes: a full disk must not prevent revoking access.
+    if names:
+        directory.check_writable(after)
+
+
+def _check_limit(after: ClusterConfig, maxmemory: str | None) -> None:
+    """Raise InputError for a cluster-wide limit (None: unset) that `up` or a running node would refuse."""
+    from pycluster.node._engine import Engine, EngineError
+
+    if maxmemory is None:
+        check_share(after)
+        return
+    if after.cache:
+        check_node_limit(maxmemory)
+    # CONFIG SET can be stricter than startup, and a node would only reject the value after the commit.
+    engine = Engine()
+    try:
+        engine.config_set({"maxmemory": maxmemory})
+    except EngineError as exc:
+        raise InputError(f"maxmemory {maxmemory}: {str(exc).rpartition(' - ')[2]}") from exc
+    finally:
+        engine.close()
+
+
+def check_nodes(
+    directory: ClusterDirectory,
+    after: ClusterConfig,
+    names: Sequence[str],
+    *,
+    only: Sequence[NodePlan] | None = None,
+) -> None:
+    """Raise `InputError` if a running local node cannot apply a change of the named settings.
+
+    `only` restricts the check to these nodes.
+    """
+    alive = adoption.running_nodes(directory, after)
+    found = (
+        (plan.name, _node_problem(after, plan, alive[plan.node_id].identity.pid, names))
+        for plan in (after.active_nodes if only is None else only)
+        if plan.node_id in alive
+    )
+    problems = group_by_problem([each for each in found if each[1]], ": ")
+    if problems:
+        raise InputError("; ".join(problems))
+
+
+def check_shares(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
+    """Raise `InputError` if `--cache` would give a running `noeviction` node less memory than it uses."""
+    if not (before.cache or after.cache):
+        return
+    plans = [
+        plan for plan in after.active_nodes if plan in before.nodes and _lowers_limit(before, after, plan)
+    ]
+    try:
+        check_nodes(directory, after, ["maxmemory"], only=plans)
+    except InputError as exc:
+        raise InputError(f"{exc}{NOTHING_CHANGED}") from exc
+
+
+def _lowers_limit(before: ClusterConfig, after: ClusterConfig, plan: NodePlan) -> bool:
+    old, new = (parse_size(effective_settings(each, plan).get("maxmemory", "0")) for each in (before, after))
+    return new > 0 and not 0 < old <= new
+
+
+def cluster_wide_restriction(name: str) -> str:
+    """Return why a setting cannot be changed cluster-wide at runtime, or an empty string if it can."""
+    from pycluster.node.setting_facts import facts_by_name
+
+    if name == "aclfile":
+        return "this is a per-host setting; run `up --aclfile FILE` on each host"
+    if name in _CLUSTER_MANAGED:
+        return _CLUSTER_MANAGED[name]
+    if name in ("requirepass", USERS):
+        return f"use `pycluster acl` or `up --{name}` to change users and passwords on all hosts"
+    if name in SECRETS:
+        return f"this is a per-host setting; run `up --{name} VALUE` on each host"
+    if name.startswith(PER_HOST_PREFIXES):
+        return f"this is a per-host setting; run `up --{name} VALUE` on each host"
+    if not facts_by_name()[name]["changes_live"]:
+        return f"can't set immutable config: run `up --{name} VALUE` on one host after another"
+    return ""
+
+
+def _node_problem(after: ClusterConfig, plan: NodePlan, pid: int, names: Sequence[str]) -> str:
+    """Return why a running node cannot apply its new settings, or an empty string if it can."""
+    commands = [("INFO", "memory"), *(("CONFIG", "GET", name) for name in names)]
+    try:
+        info, *known = execute(Target.for_local_node(after, plan), commands)
+    except OSError:
+        # The node is busy; it receives the settings once it responds.
+        return ""
+    if isinstance(info, hiredis.ReplyError) or not isinstance(info, str):
+        return ""
+    for name, reply in zip(names, known, strict=True):
+        if not reply:
+            return f"the node's version does not support {name}"
+    if MAXCLIENTS in names:
+        wanted = int(effective_settings(after, plan).get(MAXCLIENTS, MAXCLIENTS_DEFAULT))
+        current = int(str(reply_to_dict(known[names.index(MAXCLIENTS)])[MAXCLIENTS]))
+        if wanted > current and (supported := max_clients_for_fd_limit(pid, wanted)) < wanted:
+            return f"the open file limit is too low for {wanted} clients; use at most {supported}"
+    settings, memory = effective_settings(after, plan), info_fields(info)
+    used_bytes = int(memory.get("used_memory", "0")) - int(memory.get("mem_not_counted_for_evict", "0"))
+    limit_bytes = parse_size(settings.get("maxmemory", "0"))
+    # A node that is already full must not block a change that leaves it no worse off.
+    is_no_worse = (
+        memory.get("maxmemory_policy") == "noeviction" and 0 < int(memory["maxmemory"]) <= limit_bytes
+    )
+    if "maxmemory" in names and 0 < limit_bytes < used_bytes and _is_noeviction(settings) and not is_no_worse:
+        evicts = memory.get("maxmemory_policy", "noeviction") != "noeviction"
+        hint = " (the policy would become noeviction; set another with --maxmemory-policy)" if evicts else ""
+        return (
+            f"{used_bytes / 2**20:.1f} MiB are used and eviction is off, so a limit of "
+            f"{settings['maxmemory']} would make the node reject writes{hint}"
+        )
+    return ""
+
+
+def max_clients_for_fd_limit(pid: int, wanted: int) -> int:
+    """Return how many clients the process's open file limit allows, up to `wanted`."""
+    limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
+    hard = limits[1]
+    if hard == resource.RLIM_INFINITY or hard >= wanted + RESERVED_FDS:
+        return wanted
+    try:
+        # Raising the hard limit needs privileges and has a system maximum, so the only reliable test is to
+        # try.
+        resource.prlimit(pid, resource.RLIMIT_NOFILE, (limits[0], wanted + RESERVED_FDS))
+    except (OSError, ValueError):
+        return max(hard - RESERVED_FDS, 1)
+    resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
+    return wanted
+
+
+def _is_noeviction(settings: Mapping[str, str]) -> bool:
+    return settings.get(POLICY, NOEVICTION).lower() == NOEVICTION

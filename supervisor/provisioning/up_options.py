@@ -1,0 +1,282 @@
+"""The options of `up`, and how they create or change a cluster config."""
+
+from collections.abc import Mapping
+from types import MappingProxyType
+
+import attrs
+
+from pycluster.cluster.plan import PlanError
+from pycluster.cluster.view import NODE_COUNT_MAX
+from pycluster.runtime import logs
+from pycluster.runtime.bind import PORT_MAX, main_host
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, settings_by_port
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import check_share
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.hints import BIND_DEFAULT, format_command
+from pycluster.supervisor.provisioning.host_options import HostOptions, check_bus_port_conflict
+from pycluster.supervisor.provisioning.joining import JoiningHost
+from pycluster.supervisor.provisioning.machine import check_socket_group
+from pycluster.supervisor.provisioning.ports import with_http_ports
+from pycluster.supervisor.provisioning.shared_ports import (
+    with_memcached_ports,
+    with_plain_ports,
+    without_plain_ports,
+)
+from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+from pycluster.supervisor.settings.settings import check_combination, check_settings
+from pycluster.supervisor.settings.tls_settings import FILES
+from pycluster.supervisor.settings.users import check_password
+
+NODES_DEFAULT = 6
+REPLICAS_DEFAULT = 1
+PORT_DEFAULT = 7000
+ACK_REPLICAS_MAX = 255
+NO_REMOTE_PRIMARIES: Mapping[int, str] = MappingProxyType({})
+LOG_FORMAT_DEFAULT: logs.LogFormat = "text"
+
+
+@attrs.frozen(kw_only=True)
+class UpOptions:
+    """The options that the user passed. An omitted option is None.
+
+    Attributes:
+        closed_ports: Plain ports to close, deleting their data.
+        memcached_ports: Memcached ports to add. An empty tuple closes all of them.
+        port_settings: Setting overrides for the nodes of each plain port.
+        cache: The memory budget that the nodes share.
+        has_slots: Whether a new cluster starts with all slots assigned.
+        makes_certificates: Whether hosts generate their own TLS certificates.
+        tls_names: Additional names for the generated certificates.
+    """
+
+    nodes: int | None = None
+    replicas: int | None = None
+    port: int | None = None
+    bind: str | None = None
+    log_format: logs.LogFormat | None = None
+    plain_ports: tuple[int, ...] = ()
+    closed_ports: tuple[int, ...] = ()
+    memcached_ports: tuple[MemcachedPort, ...] | None = None
+    port_settings: Mapping[int, Mapping[str, str]] = attrs.field(factory=dict, converter=settings_by_port)
+    cache: str | None = None
+    settings: dict[str, str] = attrs.field(factory=dict)
+    hosts: HostOptions = attrs.field(factory=HostOptions)
+    has_slots: bool = True
+    metrics_port: int | None = None
+    console: tuple[str, int] | None = None
+    makes_certificates: bool = False
+    tls_names: tuple[str, ...] | None = None
+
+    def new_config(self) -> ClusterConfig:
+        """Build the config of a new cluster from these options and the defaults. Raises `InputError` if they
+        are invalid.
+        """
+        nodes = NODES_DEFAULT if self.nodes is None else self.nodes
+        replicas = REPLICAS_DEFAULT if self.replicas is None else self.replicas
+        port = PORT_DEFAULT if self.port is None else self.port
+        if port + nodes - 1 > PORT_MAX:
+            raise InputError(f"{nodes} nodes starting at port {port} would need ports above {PORT_MAX}")
+        self._check_settings()
+        _check_consistency(self.settings, None if self.hosts.bus_port else replicas, up_options=self.settings)
+        try:
+            config = ClusterConfig.new(
+                host=self.bind or BIND_DEFAULT,
+                port=port,
+                nodes=nodes,
+                replicas=replicas,
+                settings=self.settings,
+                log_format=self.log_format or LOG_FORMAT_DEFAULT,
+            )
+        except PlanError as exc:
+            raise InputError(f"{exc}: try {_suggest_layouts(nodes, replicas)}") from exc
+        except ValueError as exc:
+            raise InputError(f"invalid cluster layout: {exc.args[0]}") from exc
+        config = self.with_certificate(attrs.evolve(config, takes_guests=self.hosts.takes_guests))
+        config = self.hosts.applied_to(self.with_ports(self.with_memory(config)))
+        check_share(config)
+        return with_http_ports(config, self.metrics_port, self.console)
+
+    def contact_cluster(self) -> JoiningHost | None:
+        """Contact the cluster given by `--join`, if any. Raises `InputError`."""
+        port = PORT_DEFAULT if self.port is None else self.port
+        return self.hosts.contact_cluster(
+            main_host(self.bind or BIND_DEFAULT),
+            port,
+            self.settings,
+            makes_certificate=self.makes_certificates,
+        )
+
+    def config_for_join(self, joiner: JoiningHost) -> ClusterConfig:
+        """Build the config of a host that is joining a cluster. Raises `InputError`."""
+        if self.replicas is not None or self.plain_ports or self.memcached_ports:
+            raise InputError("--replicas, --plain-port and --memcached-port cannot be combined with --join")
+        if self.nodes is not None and self.nodes < self.hosts.primaries:
+            raise InputError(f"--primaries {self.hosts.primaries} cannot exceed --nodes {self.nodes}")
+        self._check_settings()
+        port = PORT_DEFAULT if self.port is None else self.port
+        bind = self.bind or BIND_DEFAULT
+        nodes = joiner.plan(port=port, nodes=self.nodes, primaries=self.hosts.primaries)
+        if not nodes:
+            raise InputError("--join needs at least one node")
+        if port + len(nodes) - 1 > PORT_MAX:
+            raise InputError(f"{len(nodes)} nodes starting at port {port} would need ports above {PORT_MAX}")
+        config = ClusterConfig(
+            cluster_id=joiner.cluster.cluster_map.cluster_id,
+            secret=joiner.cluster.secret,
+            bus_secret=self.hosts.secret,
+            host=main_host(bind),
+            bind=bind,
+            port=port,
+            replicas=joiner.cluster.replicas,
+            nodes=nodes,
+            settings=joiner.settings(self.settings),
+            log_format=self.log_format or LOG_FORMAT_DEFAULT,
+            bus_port=joiner.identity.bus_port,
+            relayed_ports=tuple(set(joiner.plain_ports) - {plan.plain_port for plan in nodes}),
+            cache="" if "maxmemory" in self.settings else joiner.cluster.cache,
+            port_settings=joiner.cluster.port_settings,
+            memcached_ports=MemcachedPort.read_all(joiner.cluster.memcached_ports) or (),
+        )
+        config = self.with_certificate(joiner.with_certificate(self.with_memory(config)))
+        check_share(config)
+        check_socket_group(config.settings)
+        for plan in nodes:
+            if plan.port in config.shared_ports:
+                raise InputError(
+                    f"port {plan.port} is a plain port of the cluster; choose other node ports with --port"
+                )
+        if joiner.identity.bus_host != config.host:
+            config = attrs.evolve(config, announce_host=joiner.identity.bus_host)
+        check_bus_port_conflict(config)
+        return with_http_ports(config, self.metrics_port, self.console)
+
+    def applied_to(
+        self,
+        directory: ClusterDirectory,
+        config: ClusterConfig,
+        remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES,
+    ) -> ClusterConfig:
+        """Return the directory's config with these options applied. For `remote_primaries`, see `with_ports`.
+
+        Raises:
+            InputError: a setting is invalid, or an option differs from a value that was fixed at creation.
+        """
+        count = len(config.sharded_nodes)
+        # Accept the original node count too, so that the original command line still works after a resize.
+        if self.nodes not in (None, count, config.nodes_first):
+            command = "add-node" if (self.nodes or 0) > count else "remove-node"
+            raise InputError(
+                f"the cluster in {directory.path} has {count} nodes, not {self.nodes}; to resize "
+                f"it, run `{format_command(command, directory.path)}` while it is running"
+            )
+        fixed_values = {"replicas": config.replicas, "port": config.port}
+        for name, actual in fixed_values.items():
+            requested = getattr(self, name)
+            if requested not in (None, actual):
+                raise InputError(
+                    f"the cluster in {directory.path} was created with --{name} {actual}, which "
+                    f"cannot be changed to {requested}"
+                )
+        self._check_settings()
+        changed = self.with_certificate(self.with_memory(config).with_settings(self.settings))
+        if self.settings:
+            check_password(changed.settings, self.settings)
+            check_combination(changed.settings)
+        replicas = None if self.hosts.bus_port or config.bus_port else config.replicas
+        _check_consistency(changed.settings, replicas, up_options=self.settings)
+        changed = attrs.evolve(changed, log_format=self.log_format or config.log_format)
+        if self.bind is not None:
+            changed = attrs.evolve(changed, bind=self.bind, host=main_host(self.bind))
+        changed = self.hosts.applied_to(self.with_ports(changed, remote_primaries))
+        if self.cache or self.port_settings or self.plain_ports or self.memcached_ports:
+            check_share(changed)
+        return with_http_ports(changed, self.metrics_port, self.console)
+
+    def with_ports(
+        self, config: ClusterConfig, remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES
+    ) -> ClusterConfig:
+        """Return `config` with these plain and memcached ports. `remote_primaries` maps ports to primaries on other
+        hosts.
+        """
+        config = with_plain_ports(config, self.plain_ports, remote_primaries)
+        config = with_memcached_ports(config, self.memcached_ports, remote_primaries)
+        return without_plain_ports(config, self.closed_ports)
+
+    def with_memory(self, config: ClusterConfig) -> ClusterConfig:
+        """Return `config` with `--cache` and the per-port settings applied, but not the general settings."""
+        if self.cache is not None:
+            config = config.with_cache(self.cache, keeps_policy="maxmemory-policy" in self.settings)
+        return config.with_port_settings(self.port_settings)
+
+    def with_certificate(self, config: ClusterConfig) -> ClusterConfig:
+        """Return `config` with `--tls` and `--tls-name` applied. Raises `InputError`."""
+        if self.makes_certificates:
+            if any(self.settings.get(name) for name in FILES):
+                raise InputError(
+                    "--tls generates a certificate, so it cannot be combined with --tls-cert-file"
+                )
+            if config.takes_guests:
+                raise InputError("nodes that join by password cannot use --tls; use --tls-cert-file instead")
+            return config.with_own_certificate(self.tls_names)
+        if self.tls_names is not None:
+            if not config.makes_certificates:
+                raise InputError("--tls-name requires --tls")
+            return config.with_own_certificate(self.tls_names)
+        return config
+
+    @property
+    def has_settings(self) -> bool:
+        """True if the options contain settings for any node."""
+        return bool(self.settings or self.port_settings) or self.cache is not None
+
+    @property
+    def affects_memory(self) -> bool:
+        """True if the options include a memory limit, an eviction policy or a port to open."""
+        names_limit = self.cache is not None or bool(self.settings.keys() & {"maxmemory", "maxmemory-policy"})
+        return names_limit or bool(self.plain_ports or self.memcached_ports)
+
+    def settings_for(self, plan: NodePlan) -> Mapping[str, str]:
+        """Return the settings in these options that apply to one node."""
+        shared = {} if self.cache is None else {"maxmemory": self.cache}
+        return {**shared, **self.settings, **self.port_settings.get(plan.plain_port, {})}
+
+    def _check_settings(self) -> None:
+        """Raise `InputError` for a setting that is invalid or cannot be shared by several nodes."""
+        if self.cache is not None and "maxmemory" in self.settings:
+            raise InputError(
+                "--cache (shared by all nodes) and --maxmemory (per node) cannot be combined; pass only one"
+            )
+        check_settings(self.settings)
+        check_combination(self.settings)
+        check_socket_group(self.settings)
+        if self.settings.get("unixsocket"):
+            raise InputError(
+                "--unixsocket is not supported for a cluster, because all nodes would listen on the same path"
+            )
+
+
+def _suggest_layouts(nodes: int, replicas: int) -> str:
+    """Suggest valid alternatives: the nearest valid node counts, or no replicas."""
+    shard = 1 + replicas
+    fewer = nodes - nodes % shard
+    counts = [count for count in (fewer, fewer + shard) if 0 < count <= NODE_COUNT_MAX]
+    return ", ".join(f"--nodes {count}" for count in counts) + " or --replicas 0"
+
+
+def _check_consistency(
+    settings: Mapping[str, str], replicas: int | None, *, up_options: Mapping[str, str]
+) -> None:
+    """Raise `InputError` if writes could never be acknowledged, or if an option would have no effect.
+
+    `replicas` is None if other hosts may add more replicas.
+    """
+    acknowledged = settings.get("consistency") == "acknowledged"
+    if "ack-replicas" in up_options and not acknowledged:
+        raise InputError("--ack-replicas requires --consistency acknowledged")
+    required = int(settings.get("ack-replicas", "1"))
+    if acknowledged and replicas is not None and required > replicas:
+        raise InputError(
+            f"writes must be acknowledged by {required} of the replicas, but each primary has "
+            f"{replicas}; lower --ack-replicas or raise --replicas"
+        )

@@ -1,0 +1,67 @@
+"""Restarts all processes of a host on this version, one at a time, while clients stay served."""
+
+from collections.abc import Callable
+
+from pycluster.runtime.release import VERSION
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.diagnostics.versions import check_upgrade
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.rolling_restart_lock import rolling_restart_lock
+from pycluster.supervisor.report.redundancy import unreplicated_primaries
+from pycluster.supervisor.rolling_restart.nodes import restart_one_by_one, wait_until_healthy
+from pycluster.supervisor.rolling_restart.replacement import (
+    collect_cluster_state,
+    replace_supervisor,
+    replace_witness,
+)
+from pycluster.supervisor.wording import join_truncated
+
+Report = Callable[[str], None]
+
+
+def rolling_restart_host(
+    directory: ClusterDirectory, config: ClusterConfig, report_done: Report, report_note: Report
+) -> None:
+    """Restart this host's supervisor, bus and nodes, or its witness. Stops at the first failure.
+
+    Args:
+        directory: The cluster directory on this host.
+        config: The cluster config.
+        report_done: Receives a message for each completed restart.
+        report_note: Receives warnings, and messages about what is being waited for.
+
+    Raises:
+        NotRunningError: no supervisor or witness is running.
+        SupervisorError: a process does not come back or cannot read this host's files, or another rolling
+            restart is in progress.
+    """
+    with rolling_restart_lock(directory) as lock:
+        check_upgrade(directory, config)
+        state = wait_until_healthy(lambda: collect_cluster_state(directory, config), report_note)
+        if config.nodes or adoption.running_supervisor(directory) is not None:
+            if unreplicated := unreplicated_primaries(state):
+                report_note(
+                    f"{join_truncated(unreplicated)}: no replica exists, so the data is unavailable during the restart"
+                )
+            with lock.replacing_supervisor():
+                replace_supervisor(directory)
+            report_done("supervisor restarted")
+            control.request(directory.control_socket, {"t": "RestartBus"})
+            report_done("bus restarted")
+            for each in restart_one_by_one(
+                lambda: collect_cluster_state(directory, config),
+                lambda each: restart_node(directory, each.node_id),
+                report_note,
+            ):
+                report_done(f"{each.name} restarted")
+        else:
+            replace_witness(directory)
+            report_done("witness restarted")
+    report_done(f"this host runs pycluster {VERSION}")
+
+
+def restart_node(directory: ClusterDirectory, node_id: str) -> None:
+    """Restart a node gracefully and wait until it serves. Raises like `control.request`."""
+    control.request(directory.control_socket, {"t": "Restart", "node": node_id})

@@ -1,0 +1,67 @@
+"""Restarts a host's nodes one at a time while clients stay served."""
+
+import time
+from collections.abc import Callable, Iterator
+
+from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.report.redundancy import ClusterState, not_ready
+from pycluster.supervisor.report.report import NodeReport
+from pycluster.supervisor.wording import join_truncated
+
+HEALTHY_TIMEOUT_S = 600.0
+"""How long replicas may take to resync after a restart. Large datasets take minutes."""
+NOTIFY_AFTER_S = 5.0
+"""After this long, report what is still being waited for."""
+POLL_INTERVAL_S = 0.1
+
+
+def restart_one_by_one(
+    get_state: Callable[[], ClusterState],
+    restart: Callable[[NodeReport], None],
+    notify: Callable[[str], None],
+) -> Iterator[NodeReport]:
+    """Restart every node of this host, replicas first, so that each primary has a replica to switch over to.
+
+    Args:
+        get_state: Returns the current state of the cluster.
+        restart: Restarts a node and waits until it serves.
+        notify: Receives messages about what is being waited for.
+
+    Yields:
+        Each node, once it has restarted and the cluster is healthy again.
+
+    Raises:
+        SupervisorError: the cluster does not become healthy in time.
+    """
+    report = wait_until_healthy(get_state, notify).report
+    remaining = [node.node_id for node in report.nodes]
+    while remaining:
+        # A switchover may have changed the roles since the last check.
+        nodes = [node for node in report.nodes if node.node_id in remaining]
+        node = min(nodes, key=lambda each: each.role != "replica")
+        restart(node)
+        remaining.remove(node.node_id)
+        report = wait_until_healthy(get_state, notify).report
+        yield node
+
+
+def wait_until_healthy(get_state: Callable[[], ClusterState], notify: Callable[[str], None]) -> ClusterState:
+    """Wait until all nodes on all hosts are serving and all replicas are in sync.
+
+    Raises:
+        SupervisorError: the cluster is still unhealthy after `HEALTHY_TIMEOUT_S`. The message lists what is
+            missing.
+    """
+    started_s, last_message = time.monotonic(), ""
+    while names := not_ready(state := get_state()):
+        waited_s = time.monotonic() - started_s
+        if waited_s >= HEALTHY_TIMEOUT_S:
+            raise SupervisorError(
+                f"timed out after {HEALTHY_TIMEOUT_S:.0f} s waiting for {join_truncated(names)}"
+            )
+        if waited_s >= NOTIFY_AFTER_S and last_message != (
+            last_message := f"waiting for {join_truncated(names)}"
+        ):
+            notify(last_message)
+        time.sleep(POLL_INTERVAL_S)
+    return state

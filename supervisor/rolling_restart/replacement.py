@@ -1,0 +1,150 @@
+"""Replaces a running supervisor or witness with the installed version, from another process."""
+
+import time
+from functools import partial
+
+import trio
+
+from pycluster.cluster.consensus.persistent_state import PersistentState
+from pycluster.cluster.messages.host_requests import ExecRequest
+from pycluster.cluster.messages.requests import RequestDone
+from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.state_file import load
+from pycluster.files.state_format import StateFileError
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+from pycluster.supervisor.diagnostics.versions import query_versions
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import load_persistent_state
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.records import is_locked
+from pycluster.supervisor.errors import NoAnswerError, NotRunningError, SupervisorError
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.processes.log_tail import last_log_message
+from pycluster.supervisor.report.redundancy import ClusterState
+from pycluster.supervisor.report.report import SERVING, ClusterReport, ProcessReport
+from pycluster.supervisor.rolling_restart.reexec import STOPPED_DURING_REPLACEMENT, ReexecCommand
+
+REPLACE_TIMEOUT_S = 120.0
+"""Timeout for the new supervisor. It exceeds Python's startup time even on a busy machine."""
+POLL_INTERVAL_S = 0.05
+WITNESS_REPLY_TIMEOUT_S = 5.0
+"""Timeout for a witness to accept the replacement request."""
+
+
+def replace_supervisor(directory: ClusterDirectory) -> None:
+    """Replace the supervisor with this version, and wait until all nodes serve under the new one.
+
+    Raises:
+        NotRunningError: no supervisor is running.
+        SupervisorError: the supervisor cannot be replaced, or the new one fails to start.
+    """
+    socket_path, process = directory.control_socket, adoption.running_supervisor(directory)
+    before = control.request(socket_path, {"t": "Ping"}).get("token")
+    if before is None:
+        pid = process.pid if process else "PID"
+        raise SupervisorError(
+            "the running supervisor is too old to be replaced in place. The nodes keep serving "
+            f"without it, so run `kill -9 {pid}`, start `{format_command('up', directory.path)}` "
+            "with its original options, and try again"
+        )
+    control.request(
+        socket_path, {"t": "GiveWay", **ReexecCommand.from_current_environment(directory.path).to_plain()}
+    )
+    deadline_s = time.monotonic() + REPLACE_TIMEOUT_S
+    while _token(directory) in (None, before):
+        # The supervisor execs its replacement, so the pid stays the same.
+        has_exited = process is not None and not process.is_alive()
+        if has_exited and _is_stopped(directory):
+            raise SupervisorError(STOPPED_DURING_REPLACEMENT)
+        if has_exited or time.monotonic() >= deadline_s:
+            raise SupervisorError(
+                f"the new supervisor {'has exited' if has_exited else 'is not responding'}: "
+                f"{last_log_message(directory.supervisor_log)} ({directory.supervisor_log}). The nodes "
+                "and the bus keep running; start a supervisor by running "
+                f"`{format_command('up', directory.path)}` from the version that you want"
+            )
+        time.sleep(POLL_INTERVAL_S)
+    control.request(socket_path, {"t": "Wait", "without_pids": []})
+
+
+def replace_witness(directory: ClusterDirectory) -> None:
+    """Replace the witness with this version, and wait until the new one has rejoined the cluster.
+
+    Raises:
+        SupervisorError: the witness cannot be replaced, or the new one fails to start.
+    """
+    process, before = adoption.running_bus(directory), load_persistent_state(directory).incarnation
+    request = ExecRequest(**ReexecCommand.from_current_environment(directory.path, "witness").to_plain())
+    try:
+        trio.run(
+            partial(query_bus, directory.bus_socket, request, RequestDone, timeout_s=WITNESS_REPLY_TIMEOUT_S)
+        )
+    except NoStatusError as exc:
+        raise SupervisorError(
+            "cannot replace the witness, because it is hung or runs an older version; stop it and "
+            "start it again"
+        ) from exc
+    deadline_s = time.monotonic() + REPLACE_TIMEOUT_S
+    while load_persistent_state(directory).incarnation == before or query_versions(directory) is None:
+        has_exited = process is not None and not process.is_alive()
+        if has_exited or time.monotonic() >= deadline_s:
+            raise SupervisorError(
+                f"the new witness {'has exited' if has_exited else 'is not responding'}; see its output "
+                f"for the cause, and start it with `{format_command('witness', directory.path)}`"
+            )
+        time.sleep(POLL_INTERVAL_S)
+
+
+def collect_cluster_state(directory: ClusterDirectory, config: ClusterConfig) -> ClusterState:
+    """Collect the current state of the cluster. Raises like `control.request`."""
+    if config.nodes or adoption.running_supervisor(directory) is not None:
+        report = control.request_report(directory.control_socket)
+    else:
+        report = _witness_report(directory, config)
+    alive = adoption.running_nodes(directory, config)
+    versions = query_versions(directory)
+    try:
+        _state_file, state = load(directory.path / STATE_NAME)
+    except (OSError, StateFileError) as exc:
+        raise SupervisorError(f"{directory.path / STATE_NAME}: {exc}") from exc
+    return ClusterState(
+        report=report,
+        cluster_map=state.committed_map if isinstance(state, PersistentState) else None,
+        incarnations={node_id: node.run_id for node_id, node in alive.items()},
+        has_coordinator=versions is None or versions.is_led,
+    )
+
+
+def _witness_report(directory: ClusterDirectory, config: ClusterConfig) -> ClusterReport:
+    """Build the report for a host without nodes, which only covers its bus."""
+    if (bus := adoption.running_bus(directory)) is None:
+        raise SupervisorError(
+            "no witness is running in this directory; start one with "
+            f"`{format_command('witness', directory.path)}`"
+        )
+    return ClusterReport(
+        cluster_id=config.cluster_id,
+        directory=str(directory.path),
+        host=config.host,
+        port=config.port,
+        supervisor_pid=None,
+        bus=ProcessReport(pid=bus.pid, state=SERVING),
+        nodes=(),
+    )
+
+
+def _is_stopped(directory: ClusterDirectory) -> bool:
+    """True if `down` has stopped all processes on this host, or is about to."""
+    config = directory.load()
+    return is_locked(directory.lock_file) or config is None or not adoption.is_up(directory, config)
+
+
+def _token(directory: ClusterDirectory) -> str | None:
+    """Return the token that identifies the supervisor's incarnation, or None if no supervisor responds."""
+    try:
+        token = control.request(directory.control_socket, {"t": "Ping"}).get("token")
+    except (NotRunningError, NoAnswerError):
+        return None
+    return None if token is None else str(token)

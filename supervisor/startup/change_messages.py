@@ -1,0 +1,153 @@
+"""The messages in which `up` reports applied changes and ignored options."""
+
+from collections.abc import Mapping, Sequence
+
+import click
+
+from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.runtime.user_lines import (
+    USERS,
+    each_line,
+    user_name,
+    users_in_setting_names,
+)
+from pycluster.supervisor.connections.probe import Target, probe_nodes
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import (
+    has_other_hosts,
+)
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import describe_share, effective_settings
+from pycluster.supervisor.hints import format_command, memcached_address, plain_url, program
+from pycluster.supervisor.provisioning.eviction_policies import describe_policies
+from pycluster.supervisor.provisioning.live_settings import (
+    setting_default,
+)
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.report.limits import NodeLimit, describe_limits
+from pycluster.supervisor.settings.settings import describe_changes
+
+
+def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list[str]:
+    served, closed = plain_addresses(after), plain_addresses(before)
+    removed_ports = [port for port in closed if port not in served]
+    port_prefixes = tuple(f"port {port}: " for port in removed_ports)
+    old, new = (
+        {name: value for name, value in _options_by_name(each).items() if not name.startswith(port_prefixes)}
+        for each in (before, after)
+    )
+    # TLS settings are only removed when a cluster stops generating its own certificates.
+    removed_settings = {
+        name: setting_default(name) if name.startswith("tls-") else "" for name in old if name not in new
+    }
+    new = removed_settings | _reverted_port_settings(before, after) | new
+    added = [f"now serving {address}" for port, address in served.items() if closed.get(port) != address]
+    closed_lines = [
+        f"closed port {port}{' and deleted its data' if port in before.plain_ports else ''}"
+        for port in removed_ports
+    ]
+    return [
+        *describe_changes(old, new),
+        *describe_policies(before, after),
+        *added,
+        *closed_lines,
+        *describe_share(before, after),
+    ]
+
+
+def describe_running_limits(config: ClusterConfig) -> list[str]:
+    """Query this host's nodes, and describe each port's memory limit and eviction policy."""
+    plans = config.active_nodes
+    replies = zip(plans, probe_nodes([Target.for_local_node(config, plan) for plan in plans]), strict=True)
+    limits = (
+        NodeLimit(plan.name, plan.plain_port, reply.maxmemory_bytes, reply.maxmemory_policy)
+        for plan, reply in replies
+        if reply is not None
+    )
+    return describe_limits(limits, config.memcached_ports)
+
+
+def plain_addresses(config: ClusterConfig) -> dict[int, str]:
+    """Map each plain or memcached port to the address that non-cluster clients connect to."""
+    has_tls = "tls-cert-file" in config.settings
+    memcached = {each.port: memcached_address(config.host, each) for each in config.open_memcached_ports}
+    plain = {port: plain_url(config.host, port, tls=has_tls) for port in config.open_plain_ports}
+    return plain | memcached
+
+
+def multi_host_advice(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> list[str]:
+    """Return a warning if this change can make this host's failover settings differ from those of the other
+    hosts.
+    """
+    if spec_fields_from_settings(before.settings) == spec_fields_from_settings(
+        after.settings
+    ) or not has_other_hosts(directory):
+        return []
+    return [
+        "apply the same settings on all hosts: a primary uses its own host's settings, and a failover "
+        "can move it to another host"
+    ]
+
+
+def describe_overridden(
+    config: ClusterConfig, up_options: UpOptions, common_before: Mapping[str, ClusterWideValue]
+) -> list[str]:
+    """Return a line for each option that is ignored because a cluster-wide setting overrides it.
+
+    `common_before` holds the cluster-wide settings from when this `up` started.
+    """
+    unchanged = {name: each for name, each in config.common.items() if common_before.get(name) == each}
+    given = {**up_options.settings, **({} if up_options.cache is None else {"maxmemory": up_options.cache})}
+    cluster_values = {name: config.common[name].value for name in given if name in config.common}
+    named = {user_name(line) for line in each_line(up_options.settings.get(USERS, ""))}
+    return [
+        f"{name} remains {value}, because it is set cluster-wide; remove that override with "
+        f"`{program()} config unset {name}`"
+        for name, value in cluster_values.items()
+        if value != given[name]
+    ] + [
+        f"user {name} is unchanged, because it is defined cluster-wide; change it with `{program()} "
+        f"acl set {name}`"
+        for name in sorted(named & users_in_setting_names(unchanged))
+    ]
+
+
+def describe_dropped(names: Mapping[str, str]) -> list[str]:
+    return [f"removed the per-node override of {name} on {nodes}" for name, nodes in names.items()]
+
+
+def already_running_message(directory: ClusterDirectory) -> str:
+    supervisor = adoption.running_supervisor(directory)
+    pid_note = f" (supervisor pid {supervisor.pid})" if supervisor else ""
+    status_command, stop = (format_command(command, directory.path) for command in ("status", "down"))
+    return f"this cluster is already running{pid_note}; inspect it with `{status_command}` or stop it with `{stop}`"
+
+
+def print_notes(lines: Sequence[str]) -> None:
+    for line in lines:
+        click.echo(line, err=True)
+
+
+def _options_by_name(config: ClusterConfig) -> dict[str, str]:
+    """Return every value that a later `up` can change, keyed by option name."""
+    addresses = {"bind": config.bind, "announce-host": config.announce_host}
+    ports = {"bus-port": config.bus_port, "metrics-port": config.metrics_port}
+    ports["console-port"] = config.console_port
+    named = {name: str(port) if port else "" for name, port in ports.items()}
+    addresses["tls-name"] = " ".join(config.tls_names)
+    memory = {"cache": config.cache}
+    for port, settings in config.port_settings.items():
+        memory |= {f"port {port}: {name}": value for name, value in settings.items()}
+    return {**config.settings, **memory, "log-format": config.log_format, **addresses, **named}
+
+
+def _reverted_port_settings(before: ClusterConfig, after: ClusterConfig) -> dict[str, str]:
+    """Return the values that the nodes of plain ports fall back to where a per-port setting was removed."""
+    values = {}
+    for plan in after.active_nodes:
+        port, settings = plan.plain_port, effective_settings(after, plan)
+        for name in before.port_settings.get(port, {}).keys() - after.port_settings.get(port, {}).keys():
+            value = settings.get(name) or setting_default(name)
+            values[f"port {port}: {name}"] = "" if (name, value) == ("maxmemory", "0") else value
+    return values

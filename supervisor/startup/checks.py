@@ -1,0 +1,114 @@
+"""Validation that `up` performs before it changes anything."""
+
+from pycluster.supervisor.confirmation import confirm_impact
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import (
+    has_other_hosts,
+    load_cluster_map,
+)
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.provisioning.databases import check_databases
+from pycluster.supervisor.provisioning.noeviction_overrides import remote_primaries
+from pycluster.supervisor.provisioning.ports import check_bus_port, check_http_ports, check_ports
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.wording import join_with_and
+
+
+def validated_config(
+    directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
+) -> ClusterConfig:
+    """Return the config with the options applied. Raises `InputError` if the change is not possible now."""
+    primaries = {port: each.node_id for port, each in remote_primaries(directory, before, up_options).items()}
+    config = up_options.applied_to(directory, before, primaries).in_folder(directory.path)
+    if config.makes_certificates and not before.settings.get("tls-cert-file") and has_other_hosts(directory):
+        _check_staged_tls_rollout(config)
+    if config.bind != before.bind and adoption.is_up(directory, before):
+        stop = format_command("down", directory.path)
+        raise InputError(
+            f"cannot change the bind address ({before.bind}) of a running cluster; run `{stop}` first"
+        )
+    if not config.bus_port and has_other_hosts(directory):
+        raise InputError(
+            "this host needs a bus port, because the cluster has other hosts; set one with --bus-port"
+        )
+    if config.bus_port != before.bus_port:
+        check_bus_port(config)
+    leaving = {plan.plain_port for plan in config.nodes if plan.is_leaving and plan not in before.nodes}
+    if leaving and has_other_hosts(directory):
+        ports = join_with_and(sorted(map(str, leaving)))
+        raise InputError(
+            f"cannot close port {ports}: other hosts hold replicas of its data and still serve it"
+        )
+    check_http_ports(before, config)
+    check_databases(directory, before, config)
+    return config
+
+
+def check_new_ports(directory: ClusterDirectory, config: ClusterConfig, *, plain_advice: str) -> None:
+    holder, advice = "", "; choose other ports with --port"
+    if adoption.with_deleted_records(directory):
+        stop = format_command("down", directory.path)
+        holder, advice = (
+            " by a cluster whose files were deleted from this directory",
+            f"; stop it with `{stop}`",
+        )
+    check_ports(directory, config, holder=holder, advice=advice, plain_advice=plain_advice)
+    check_http_ports(None, config)
+
+
+def check_maxclients(directory: ClusterDirectory, config: ClusterConfig) -> None:
+    """Raise `InputError` if a running node cannot support `maxclients`. (A starting node lowers the limit
+    instead.)
+    """
+    # Imported lazily to keep startup fast; few starts need it.
+    from pycluster.supervisor.provisioning.settings_validation import MAXCLIENTS, check_nodes
+
+    check_nodes(directory, config, [MAXCLIENTS])
+
+
+def check_memory_shares(directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig) -> None:
+    """Raise `InputError` if a running node would reject writes under its new memory share."""
+    from pycluster.supervisor.provisioning.settings_validation import check_shares
+
+    check_shares(directory, before, config)
+
+
+def confirm_data_loss(
+    directory: ClusterDirectory,
+    before: ClusterConfig,
+    after: ClusterConfig,
+    up_options: UpOptions,
+    *,
+    assume_yes: bool,
+) -> None:
+    """Report the data that `up` would evict or delete; raises click.Abort if the user declines."""
+    maxmemory = up_options.settings.get("maxmemory")
+    is_running = adoption.running_supervisor(directory) is not None
+    # A stopped cluster refuses to close a plain port.
+    if (after == before and maxmemory is None) or (up_options.closed_ports and not is_running):
+        return
+    # Imported late, because a start without changes does not need them.
+    from pycluster.supervisor.provisioning.cluster_wide_options import cluster_wide_names
+    from pycluster.supervisor.provisioning.data_loss import predict_impact
+
+    all_hosts = None
+    if maxmemory is not None and is_running and (before.common or has_other_hosts(directory)):
+        cluster_map = load_cluster_map(directory)
+        if cluster_wide_names(before, cluster_map, {"maxmemory": maxmemory}):
+            all_hosts = cluster_map
+            after = after.with_cluster_wide_change({"maxmemory": maxmemory})
+    confirm_impact(predict_impact(directory, before, after, all_hosts=all_hosts), assume_yes=assume_yes)
+
+
+def _check_staged_tls_rollout(config: ClusterConfig) -> None:
+    """Raise `InputError` if enabling TLS would cut this host off from hosts that have no certificates yet."""
+    settings = config.settings
+    if "yes" in (settings.get("tls-cluster", "yes"), settings.get("tls-required", "yes")):
+        raise InputError(
+            "enabling TLS in one step would cut off the other hosts; first run `up --tls "
+            "--tls-cluster no --tls-required no` on every host, then `up --tls-cluster yes` on "
+            "every host, and finally `up --tls-required yes`"
+        )

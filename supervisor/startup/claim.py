@@ -1,0 +1,350 @@
+"""Takes over a cluster directory as its supervisor: acquires the lock, loads or creates the cluster, and
+applies the `up` options.
+"""
+
+import contextlib
+from collections.abc import Collection, Iterator, Mapping
+from typing import TYPE_CHECKING, Literal
+
+import attrs
+
+from pycluster.runtime.user_lines import (
+    DEFAULT_USER,
+    USER_SETTING_PREFIX,
+    USERS,
+)
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.connections.supervisor_wait import wait_for_supervisor
+from pycluster.supervisor.diagnostics.versions import check_running_processes
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import (
+    has_other_hosts,
+    nodes_missing_from_config,
+    prepare_state,
+    write_initial_state,
+)
+from pycluster.supervisor.directory.change_lock import change_lock
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.own_certificate import ensure_certificate
+from pycluster.supervisor.directory.records import FileLock
+from pycluster.supervisor.directory.rolling_restart_lock import wait_for_new_supervisor
+from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.hints import program, save_points_hint
+from pycluster.supervisor.processes.process import stop_all
+from pycluster.supervisor.provisioning.eviction_policies import describe_noeviction_overrides
+from pycluster.supervisor.provisioning.joining import JoiningHost, write_joined_state
+from pycluster.supervisor.provisioning.live_settings import (
+    ApplyResult,
+    ack_replicas_delta,
+    apply_to_running_nodes,
+    drop_node_overrides,
+)
+from pycluster.supervisor.provisioning.noeviction_overrides import (
+    preserve_noeviction,
+    preserve_noeviction_on_join,
+)
+from pycluster.supervisor.provisioning.ports import check_ports
+from pycluster.supervisor.provisioning.secrets import without_weak_secrets
+from pycluster.supervisor.provisioning.start_users import without_user_changes
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.rolling_restart.reexec import STOPPED_DURING_REPLACEMENT
+from pycluster.supervisor.settings.tls_settings import check_tls
+from pycluster.supervisor.settings.users import accepts_password
+from pycluster.supervisor.startup.change_messages import (
+    already_running_message,
+    describe_config_changes,
+    describe_dropped,
+    describe_overridden,
+    multi_host_advice,
+    print_notes,
+)
+from pycluster.supervisor.startup.checks import (
+    check_maxclients,
+    check_memory_shares,
+    check_new_ports,
+    confirm_data_loss,
+    validated_config,
+)
+from pycluster.supervisor.startup.reconfigure import apply_cluster_wide, reconfigure_running
+from pycluster.supervisor.wording import join_truncated
+
+if TYPE_CHECKING:
+    from pycluster.supervisor.provisioning.initial_persistence import InitialFile
+
+Origin = Literal["created", "joined", "loaded", "adopted"]
+
+
+@attrs.frozen(kw_only=True)
+class Claim:
+    """A cluster that this process supervises for as long as it holds `lock`.
+
+    Attributes:
+        origin: How this process obtained the cluster.
+        to_restart: Running nodes that need a restart to apply the changed settings.
+        unapplied_settings: By node id, the names of settings that the other nodes have not applied yet.
+        initial_files: The initial persistence files that running nodes are writing for the new settings.
+        settings_rejected: True if some nodes rejected the settings.
+    """
+
+    directory: ClusterDirectory
+    config: ClusterConfig
+    lock: FileLock
+    origin: Origin = "loaded"
+    to_restart: tuple[NodePlan, ...] = ()
+    unapplied_settings: Mapping[str, Collection[str]] = attrs.field(factory=dict)
+    initial_files: Mapping[NodePlan, "InitialFile"] = attrs.field(factory=dict)
+    settings_rejected: bool = False
+
+    def describe_origin(self) -> str:
+        """Return the line of `up`'s output that distinguishes a new cluster from an existing one."""
+        path = self.directory.path
+        empty = "" if self.config.has_persistence else " (persistence is off)"
+        return {
+            "created": f"created in {path}",
+            "joined": f"joined; this host's files are in {path}",
+            "loaded": f"loaded from {path}{empty}",
+            "adopted": f"loaded from {path}; running nodes were adopted",
+        }[self.origin]
+
+
+def claim(
+    directory: ClusterDirectory,
+    up_options: UpOptions,
+    *,
+    allow_running: bool,
+    rebuild_state: bool = False,
+    is_replacement: bool = False,
+    assume_yes: bool = True,
+) -> Claim | None:
+    """Become the supervisor of a directory by creating a cluster, joining a remote one, or loading the
+    existing one.
+
+    Returns None if `allow_running` is set and a running supervisor has applied the given settings or already had
+    them. Blocks while another `up` is changing the cluster.
+
+    `is_replacement` means that this process replaces a supervisor and inherits its bus and nodes. If they have
+    all exited since, it starts nothing. Without `assume_yes`, a user at a terminal must confirm a change that
+    evicts or deletes data.
+
+    Raises:
+        InputError: the options are invalid for this cluster, or a supervisor is already running.
+        SupervisorError: the directory is unusable, or the supervisor cannot apply the settings.
+    """
+    directory.check_socket_paths()
+    if not is_replacement:
+        wait_for_new_supervisor(directory)
+    if directory.load() is None:
+        directory.check_empty()
+        joiner = up_options.contact_cluster()
+        return _create(directory, up_options) if joiner is None else _join(directory, up_options, joiner)
+    # The holder of the change lock may be waiting for this replacement supervisor, so locking could deadlock.
+    change_guard = contextlib.nullcontext() if is_replacement else change_lock(directory, _print_waiting)
+    with change_guard:
+        return _claim_existing(
+            directory,
+            up_options,
+            allow_running=allow_running,
+            rebuild_state=rebuild_state,
+            is_replacement=is_replacement,
+            assume_yes=assume_yes,
+        )
+
+
+def _claim_existing(
+    directory: ClusterDirectory,
+    up_options: UpOptions,
+    *,
+    allow_running: bool,
+    rebuild_state: bool,
+    is_replacement: bool,
+    assume_yes: bool,
+) -> Claim | None:
+    """Implement `claim` for a directory that already contains a cluster."""
+    before = directory.load()
+    if before is None:
+        raise InputError(f"the cluster in {directory.path} has just been deleted")
+    config = validated_config(directory, before, up_options)
+    up_options, kept = preserve_noeviction(directory, before, config, up_options)
+    if kept:
+        config = validated_config(directory, before, up_options)
+    if before.cache or config.cache:
+        check_memory_shares(directory, before, config)
+    confirm_data_loss(directory, before, config, up_options, assume_yes=assume_yes)
+    is_start = adoption.running_supervisor(directory) is None
+    common = before.common
+    if allow_running and up_options.settings and not is_start:
+        before = apply_cluster_wide(directory, before, up_options)
+    up_options = _without_overridden_password(before, up_options)
+    override_notes = describe_overridden(before, up_options, common)
+    if is_start and USERS in up_options.settings and has_other_hosts(directory):
+        settings, notes = without_user_changes(directory.path, before, up_options.settings)
+        up_options, override_notes = attrs.evolve(up_options, settings=settings), [*override_notes, *notes]
+    config = validated_config(directory, before, up_options)
+    if config.settings.get("maxclients") != before.settings.get("maxclients"):
+        check_maxclients(directory, config)
+    print_notes([*override_notes, *describe_noeviction_overrides(kept)])
+    lock = _lock_directory(directory, config, is_new=before.settings != config.settings)
+    if lock is None:
+        if is_replacement:
+            raise SupervisorError(
+                "another `up` or `down` started in this directory while the supervisor was being replaced"
+            )
+        if not allow_running:
+            raise _already_running_error(directory)
+        wait_for_supervisor(directory)
+        reconfigure_running(directory, before, config, up_options)
+        return None
+    with _release_on_error(lock):
+        if is_replacement and not adoption.is_up(directory, before):
+            raise SupervisorError(STOPPED_DURING_REPLACEMENT)
+        check_running_processes(directory, before)
+        if adoption.running_bus(directory) is None:
+            prepare_state(directory, config, rebuild=rebuild_state)
+        if missing_nodes := nodes_missing_from_config(directory, config):
+            before, config = before.with_nodes(missing_nodes), config.with_nodes(missing_nodes)
+            directory.write(before)
+            print_notes(
+                [
+                    "cluster.json was out of date; added the nodes that joined since: "
+                    f"{join_truncated([plan.name for plan in missing_nodes])}"
+                ]
+            )
+        return _resume(directory, before, config, lock, up_options)
+
+
+def _create(directory: ClusterDirectory, up_options: UpOptions) -> Claim:
+    """Create a new cluster."""
+    config = up_options.new_config().in_folder(directory.path)
+    check_new_ports(directory, config, plain_advice="; choose another port with {option}")
+    lock = _lock_directory(directory, config, is_new=True)
+    if lock is None:
+        raise _already_running_error(directory)
+    with _release_on_error(lock):
+        write_initial_state(directory, config, has_slots=up_options.has_slots)
+        directory.create(config)
+        return Claim(directory=directory, config=config, lock=lock, origin="created")
+
+
+def _join(directory: ClusterDirectory, up_options: UpOptions, joiner: JoiningHost) -> Claim:
+    """Add this host to a cluster that runs on other hosts."""
+    config = up_options.config_for_join(joiner).in_folder(directory.path)
+    config, notes = preserve_noeviction_on_join(config, joiner.cluster)
+    plain_advice = "; it is a plain port of the cluster, so it must be free on every host"
+    check_new_ports(directory, config, plain_advice=plain_advice)
+    lock = _lock_directory(directory, config, is_new=True)
+    if lock is None:
+        raise _already_running_error(directory)
+    with _release_on_error(lock):
+        cluster_map, config = joiner.join(config)
+        config = config.with_cluster_wide(cluster_map.settings)
+        write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
+        print_notes(notes)
+        return Claim(directory=directory, config=config, lock=lock, origin="joined")
+
+
+def _lock_directory(directory: ClusterDirectory, config: ClusterConfig, *, is_new: bool) -> FileLock | None:
+    """Create the directory if necessary and acquire its lock. Return None if a supervisor is running."""
+    has_files = not config.makes_certificates
+    print_notes(
+        check_tls(config.settings, has_hosts=bool(config.bus_port), is_new=is_new, has_files=has_files)
+    )
+    directory.make()
+    lock = FileLock(directory.lock_file)
+    if not lock.acquire():
+        return None
+    if control.is_listening(directory.control_socket):
+        # A supervisor is running, but another process deleted its lock file as a leftover.
+        lock.release()
+        return None
+    with _release_on_error(lock):
+        ensure_certificate(directory, config)
+    return lock
+
+
+@contextlib.contextmanager
+def _release_on_error(lock: FileLock) -> Iterator[None]:
+    try:
+        yield
+    except SupervisorError:
+        lock.release()
+        raise
+
+
+def _resume(
+    directory: ClusterDirectory,
+    before: ClusterConfig,
+    config: ClusterConfig,
+    lock: FileLock,
+    up_options: UpOptions,
+) -> Claim:
+    """Resume an existing cluster, some of whose nodes may still be running."""
+    from pycluster.supervisor.provisioning.initial_persistence import start_initial_files
+
+    if hidden := adoption.in_other_namespace(directory, config):
+        raise InputError(
+            f"{join_truncated(hidden)}: running as {adoption.OTHER_NAMESPACE}; run `up` in that namespace"
+        )
+    if config.nodes != before.nodes and has_other_hosts(directory):
+        raise InputError(
+            "on a multi-host cluster, --plain-port and --memcached-port require this host to be "
+            "running; start it without them first"
+        )
+    if before.open_plain_ports != config.open_plain_ports and up_options.closed_ports:
+        raise InputError(
+            "a plain port can only be closed while the cluster is running, because closing it deletes "
+            "its data"
+        )
+    check_ports(directory, config)
+    config = without_weak_secrets(directory, before, config, takes_guests=up_options.hosts.takes_guests)
+    dropped = drop_node_overrides(directory, before, up_options.settings_for)
+    outcome = ApplyResult()
+    initial_files: Mapping[NodePlan, InitialFile] = {}
+    if config != before or dropped:
+        directory.write(config)
+        if ack_replicas_delta(before, config) < 0 and (bus := adoption.running_bus(directory)) is not None:
+            # Stop the bus so that its replacement loads the new settings. Nodes keep serving meanwhile.
+            stop_all([bus])
+        outcome = apply_to_running_nodes(directory, before, config, dropped=dropped)
+        # The nodes are not supervised yet, so the supervisor waits for these files later.
+        initial_files = start_initial_files(directory, before, config, dropped=dropped)
+        print_notes([*describe_config_changes(before, config), *describe_dropped(dropped), *outcome.problems])
+        print_notes(multi_host_advice(directory, before, config))
+    if config.has_legacy_no_persistence:
+        print_notes([f"persistence is off while the cluster runs: {save_points_hint(directory.path)}"])
+    return Claim(
+        directory=directory,
+        config=attrs.evolve(config, supervisor_pid=None),
+        lock=lock,
+        origin="adopted" if adoption.running_nodes(directory, config) else "loaded",
+        to_restart=outcome.to_restart,
+        unapplied_settings=outcome.unapplied_settings,
+        initial_files=initial_files,
+        settings_rejected=outcome.settings_rejected,
+    )
+
+
+def _without_overridden_password(before: ClusterConfig, up_options: UpOptions) -> UpOptions:
+    """Drop `requirepass` from the options if the default user is defined cluster-wide.
+
+    A start script passes the same options every time, so a note is printed only if the password differs.
+    """
+    password = up_options.settings.get("requirepass")
+    if password is None or USER_SETTING_PREFIX + DEFAULT_USER not in before.common:
+        return up_options
+    if not accepts_password(before.settings, password):
+        text = (
+            "ignoring the given password, because the default user is defined cluster-wide; to "
+            f"change it, run `{program()} acl set {DEFAULT_USER} resetpass '>PASSWORD'`"
+        )
+        print_notes([text])
+    remaining = {name: value for name, value in up_options.settings.items() if name != "requirepass"}
+    return attrs.evolve(up_options, settings=remaining)
+
+
+def _print_waiting() -> None:
+    print_notes(["another `up` is changing this cluster; waiting for it to finish"])
+
+
+def _already_running_error(directory: ClusterDirectory) -> InputError:
+    return InputError(already_running_message(directory))

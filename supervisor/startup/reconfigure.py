@@ -1,0 +1,142 @@
+"""Handles `up` on a running cluster by sending the changes to its supervisor."""
+
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.connections.supervisor_wait import wait_for_supervisor, wait_until_up
+from pycluster.supervisor.diagnostics.versions import check_running_processes
+from pycluster.supervisor.directory.bus_state import (
+    has_other_hosts,
+)
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.provisioning.live_settings import (
+    drop_node_overrides,
+)
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+from pycluster.supervisor.settings.tls_settings import FILES, client_files
+from pycluster.supervisor.startup.change_messages import (
+    already_running_message,
+    describe_config_changes,
+    describe_dropped,
+    multi_host_advice,
+    plain_addresses,
+    print_notes,
+)
+from pycluster.supervisor.wording import join_truncated, pluralize
+
+
+def reconfigure_running(
+    directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig, up_options: UpOptions
+) -> None:
+    """Apply the new settings through the running supervisor. Raises `SupervisorError` on failure."""
+    from pycluster.supervisor.provisioning.initial_persistence import write_initial_files
+
+    dropped = drop_node_overrides(directory, before, up_options.settings_for)
+    # The certificate files may have been replaced even though their paths are unchanged.
+    reloaded_files = [name for name in FILES if name in up_options.settings]
+    is_new = config != before or dropped or reloaded_files
+    if not (is_new or up_options.has_settings):
+        _print_already_running(directory)
+        return
+    check_running_processes(directory, before)
+    request = {
+        "t": "Configure",
+        "settings": up_options.settings,
+        "log_format": config.log_format,
+        "plain_ports": up_options.plain_ports,
+        "closed_ports": up_options.closed_ports,
+        "cache": up_options.cache,
+        "port_settings": {str(port): dict(own) for port, own in up_options.port_settings.items()},
+        "memcached_ports": MemcachedPort.write_all(up_options.memcached_ports),
+        "bus_port": config.bus_port,
+        "bus_secret": config.bus_secret,
+        "announce_host": config.announce_host,
+        "metrics_port": config.metrics_port,
+        "console_port": config.console_port,
+        "console_bind": config.console_bind,
+        "makes_certificates": up_options.makes_certificates,
+        "tls_names": up_options.tls_names,
+    }
+    reply = control.request(directory.control_socket, {**request, "dropped": [*dropped, *reloaded_files]})
+    _check_options_applied(directory, config)
+    has_output = bool(is_new or reply["problems"])
+    if has_output:
+        changes = [
+            *describe_config_changes(before, config),
+            *describe_dropped(dropped),
+            *reply["problems"],
+        ]
+        print_notes(changes or (["the nodes have reloaded their certificate"] if reloaded_files else []))
+        if restarted := reply.get("restarted"):
+            print_notes(
+                [f"restarted {pluralize(restarted, 'node')} to apply this change; clients must reconnect"]
+            )
+        print_notes(multi_host_advice(directory, before, config))
+        if config.makes_certificates and not before.makes_certificates:
+            print_notes(_how_to_connect(directory, config))
+    unwritten = write_initial_files(directory, before, config, given=up_options.settings, dropped=dropped)
+    if unwritten:
+        raise SupervisorError(join_truncated(unwritten))
+    if not has_output:
+        if unwritten is None:
+            # Nothing changed, and no node had earlier changes pending.
+            _print_already_running(directory)
+        else:
+            print_notes(["the nodes have written their missing persistence files"])
+    if reply.get("has_failed"):
+        raise SupervisorError("some nodes did not apply these settings")
+
+
+def apply_cluster_wide(
+    directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
+) -> ClusterConfig:
+    """Apply the cluster-wide options to all hosts of a running cluster, and return the updated config."""
+    if not (before.common or has_other_hosts(directory)):
+        return before
+    from pycluster.supervisor.provisioning.cluster_wide_options import apply_to_all_hosts
+
+    wait_for_supervisor(directory)
+    print_notes(apply_to_all_hosts(directory, before, up_options.settings))
+    return directory.load() or before
+
+
+def _how_to_connect(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Return the connection instructions that `up` prints at startup, because clients now need TLS."""
+    from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
+
+    report = control.request_report(directory.control_socket)
+    needed = Credentials(
+        needs_password=bool(config.settings.get("requirepass")),
+        tls_files=client_files(config.settings),
+        metrics_port=config.metrics_port,
+    )
+    return connection_instructions(report, needed).splitlines()
+
+
+def _check_options_applied(directory: ClusterDirectory, wanted: ClusterConfig) -> None:
+    """Raise `InputError` if an older supervisor ignored the memory, memcached or certificate options."""
+    after = directory.load()
+    if after and any(
+        one != other
+        for one, other in (
+            (after.cache, wanted.cache),
+            (after.port_settings, wanted.port_settings),
+            (plain_addresses(after), plain_addresses(wanted)),
+            (after.certificate_names, wanted.certificate_names),
+        )
+    ):
+        restart_command = format_command("restart --rolling", directory.path)
+        raise InputError(
+            "the running supervisor is an older version that does not support these options; upgrade "
+            f"it with `{restart_command}`"
+        )
+
+
+def _print_already_running(directory: ClusterDirectory) -> None:
+    """Report that nothing had to change. Waits for startup first, as another `up` may have just started the
+    cluster.
+    """
+    wait_until_up(directory)
+    print_notes([already_running_message(directory)])

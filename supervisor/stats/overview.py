@@ -1,0 +1,272 @@
+"""The cluster overview that `top` shows: the activity and health of each node. No I/O."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import attrs
+
+from pycluster.cluster.messages.local import BusStatus
+from pycluster.cluster.slots import SLOT_COUNT
+from pycluster.cluster.view import Health, NodeRecord
+from pycluster.runtime.escaping import escape_line
+from pycluster.runtime.info import PARSE_ERRORS
+from pycluster.supervisor.report.node_problems import disk_problem, link_problem, memory_problem
+from pycluster.supervisor.report.report import WaitReport
+from pycluster.supervisor.report.table import format_row
+from pycluster.supervisor.stats.collector import NodeResult, Sample
+from pycluster.supervisor.stats.node_stats import NodeStats
+from pycluster.supervisor.stats.rates import Rates
+
+OK, SILENT, DOWN, LOADING, SYNCING, TROUBLED = "ok", "silent", "down", "loading", "syncing", "trouble"
+EVENTS_MAX = 6
+COLUMNS = ("node", "role", "slots", "ops/s", "hits", "memory", "p50", "p99", "lag", "state")
+COLUMN_DROP_ORDER = ("role", "hits", "p50", "memory", "lag", "p99", "slots")
+"""The order in which columns are dropped on narrow terminals."""
+
+
+@attrs.frozen(kw_only=True)
+class NodeRow:
+    """One node's row. Unknown values are None, as is `lag_bytes` for a primary.
+
+    `maxmemory_bytes` is 0 without a limit. `evicted_keys` counts from the start of the node's process.
+    """
+
+    name: str
+    role: str
+    shard: str
+    slots: int = 0
+    plain_port: int = 0
+    state: str = OK
+    problem: str = ""
+    rates: Rates | None = None
+    memory_bytes: int | None = None
+    clients: int | None = None
+    lag_bytes: int | None = None
+    maxmemory_bytes: int | None = None
+    maxmemory_policy: str = ""
+    keys: int | None = None
+    evicted_keys: int | None = None
+
+    @property
+    def cells(self) -> tuple[str, ...]:
+        """The formatted value for each of `COLUMNS`."""
+        is_primary, rates = self.role == "primary", self.rates
+        slots = f"port {self.plain_port}" if self.plain_port else str(self.slots)
+        return (
+            f"  {self.name}" if self.role == "replica" else self.name,
+            self.role,
+            slots if is_primary else "",
+            "-" if rates is None else format_number(rates.ops_per_s),
+            "-" if rates is None or rates.hit_share is None else f"{100 * rates.hit_share:.0f}%",
+            "-" if self.memory_bytes is None else format_number(self.memory_bytes, 1024),
+            "-" if rates is None else format_latency(rates.p50_us),
+            "-" if rates is None else format_latency(rates.p99_us),
+            "-" if self.lag_bytes is None else format_number(self.lag_bytes, 1024),
+            self.state,
+        )
+
+
+@attrs.frozen(kw_only=True)
+class Overview:
+    """All nodes, each primary followed by its replicas, and the shards that cannot accept writes."""
+
+    cluster_id: str
+    rows: tuple[NodeRow, ...]
+    waits: tuple[str, ...] = ()
+    bus_answers: bool = True
+    replication_stalls: tuple[str, ...] = ()
+
+    @property
+    def state(self) -> str:
+        """``ok``, ``degraded`` or ``down``."""
+        serving = [row for row in self.rows if row.state in (OK, TROUBLED)]
+        if not serving:
+            return "down"
+        has_all_slots = sum(row.slots for row in serving if row.role == "primary") == SLOT_COUNT
+        all_nodes_ok = all(row.state == OK for row in self.rows)
+        is_healthy = (
+            all_nodes_ok
+            and has_all_slots
+            and not (self.waits or self.replication_stalls)
+            and self.bus_answers
+        )
+        return "ok" if is_healthy else "degraded"
+
+    def to_plain(self) -> dict[str, Any]:
+        """Convert to JSON fields."""
+        return {"state": self.state, **attrs.asdict(self)}
+
+    @property
+    def headline(self) -> str:
+        """The summary line with cluster-wide totals."""
+        # Count only primaries, as replicas re-execute the same commands.
+        rates = [row.rates for row in self.rows if row.rates is not None and row.role == "primary"]
+        reads = sum(each.reads_per_s for each in rates)
+        hits = sum(each.reads_per_s * (each.hit_share or 0) for each in rates)
+        memory = sum(row.memory_bytes or 0 for row in self.rows if row.role == "primary")
+        parts = [
+            f"cluster {self.cluster_id:.8} is {self.state}",
+            f"{format_number(sum(each.ops_per_s for each in rates))} ops/s",
+            *([f"{100 * hits / reads:.0f}% hits"] if reads else []),
+            f"{format_number(memory, 1024)} memory",
+            f"{sum(row.clients or 0 for row in self.rows)} clients",
+        ]
+        return "  ".join(parts)
+
+    def lines(self, events: Sequence[str], *, width: int, height: int) -> list[str]:
+        """Render one screen. If not all nodes fit, unhealthy nodes come first, then the busiest."""
+        problems = [f"{row.name} {row.problem}" for row in self.rows if row.state == TROUBLED]
+        footer = [*self.waits, *self.replication_stalls, *problems, *events[-EVENTS_MAX:]]
+        footer = ["", *footer[-max(height // 3, 1) :]] if footer else []
+        rows_max = max(height - len(footer) - 3, 1)
+        rows = self.rows
+        overflow_line = ""
+        if len(rows) > rows_max:
+            rows = tuple(sorted(rows, key=_display_priority)[: rows_max - 1])
+            overflow_line = f"and {len(self.rows) - len(rows)} more"
+        lines = [
+            self.headline,
+            "",
+            *_table(rows, width=width),
+            *([overflow_line] if overflow_line else []),
+            *footer,
+        ]
+        escaped = map(escape_line, lines[:height])
+        return [line if len(line) <= width else f"{line[: width - 1]}…" for line in escaped]
+
+
+def overview(before: Mapping[str, NodeStats], sample: Sample[NodeStats], seconds: float) -> Overview:
+    """Build the overview from two samples taken `seconds` apart. `before` is the earlier one, by node id."""
+    records = _records(sample.bus)
+    hosts = {answer.host for answer in sample.results}
+    rows = [
+        _row(answer, records, before.get(answer.plan.node_id), seconds, sample, is_multi_host=len(hosts) > 1)
+        for answer in sample.results
+    ]
+    rows.sort(key=lambda row: (row.shard, row.role != "primary", row.name))
+    # Order the shards by the names of their primaries, which users recognize.
+    first = {row.shard: row.name for row in reversed(rows)}
+    rows.sort(key=lambda row: first[row.shard])
+    return Overview(
+        cluster_id=sample.config.cluster_id,
+        rows=tuple(rows),
+        waits=tuple(
+            str(WaitReport(slots=slots, waits_for=each.waits_for, plain_port=each.plain_port))
+            for each in (sample.bus.waits if sample.bus else ())
+            if (slots := " ".join(map(str, each.slots))) or each.plain_port
+        ),
+        bus_answers=sample.bus is not None,
+        replication_stalls=tuple(map(str, sample.bus.stalls if sample.bus else ())),
+    )
+
+
+def _table(rows: Sequence[NodeRow], *, width: int) -> list[str]:
+    """Format the header and rows, with as many columns as fit."""
+    columns = dict(zip(COLUMNS, zip(COLUMNS, *(row.cells for row in rows), strict=True), strict=True))
+    widths = {title: max(map(len, cells)) for title, cells in columns.items()}
+    for title in COLUMN_DROP_ORDER:
+        if sum(widths.values()) + 2 * (len(widths) - 1) > width:
+            del widths[title], columns[title]
+    return [format_row(cells, [*widths.values()]) for cells in zip(*columns.values(), strict=True)]
+
+
+def _row(
+    answer: NodeResult[NodeStats],
+    records: Mapping[str, NodeRecord],
+    before: NodeStats | None,
+    seconds: float,
+    sample: Sample[NodeStats],
+    *,
+    is_multi_host: bool,
+) -> NodeRow:
+    plan, stats, record = answer.plan, answer.value, records.get(answer.plan.node_id)
+    role = record.role.value if record else _role_of(stats)
+    row = NodeRow(
+        name=f"{answer.host}:{plan.port}" if is_multi_host else plan.name,
+        role=role,
+        shard=record.shard_id if record else plan.replica_of or plan.node_id,
+        slots=record.slot_count if record else 0,
+        plain_port=plan.plain_port,
+    )
+    if stats is None:
+        is_down = record is None or record.health is Health.FAIL
+        return attrs.evolve(row, state=DOWN if is_down else SILENT, problem=answer.problem)
+    lag_bytes = None
+    if role == "replica":
+        primary = _primary_stats(record, records, sample)
+        replica_offset = stats.number("slave_repl_offset")
+        lag_bytes = int(max(primary.number("master_repl_offset") - replica_offset, 0)) if primary else None
+    state = OK
+    if stats.info.get("loading") == "1":
+        state = LOADING
+    elif stats.info.get("master_link_status", "up") != "up":
+        state = SYNCING
+    try:
+        problems = [check(stats.info) for check in (disk_problem, memory_problem, link_problem)]
+    except PARSE_ERRORS as exc:
+        problems = [f"reports a malformed INFO field: {exc!r:.200}"]
+    problem = " and ".join(filter(None, problems))
+    return attrs.evolve(
+        row,
+        state=TROUBLED if problem and state == OK else state,
+        problem=problem,
+        rates=Rates.between(before, stats, seconds),
+        memory_bytes=int(stats.number("used_memory")),
+        clients=int(stats.number("connected_clients")),
+        lag_bytes=lag_bytes,
+        maxmemory_bytes=int(stats.number("maxmemory")),
+        maxmemory_policy=stats.info.get("maxmemory_policy", ""),
+        keys=stats.keys_count,
+        evicted_keys=int(stats.number("evicted_keys")),
+    )
+
+
+def _records(bus: BusStatus | None) -> dict[str, NodeRecord]:
+    return {each.record.node_id: each.record for each in bus.nodes} if bus else {}
+
+
+def _role_of(stats: NodeStats | None) -> str:
+    if stats is None:
+        return "-"
+    return "replica" if stats.info.get("role") == "slave" else "primary"
+
+
+def _primary_stats(
+    record: NodeRecord | None, records: Mapping[str, NodeRecord], sample: Sample[NodeStats]
+) -> NodeStats | None:
+    """Return the statistics of a replica's primary."""
+    if record is None:
+        return None
+    return next(
+        (
+            answer.value
+            for answer in sample.results
+            if (other := records.get(answer.plan.node_id)) is not None
+            and other.shard_id == record.shard_id
+            and other.role.value == "primary"
+        ),
+        None,
+    )
+
+
+def _display_priority(row: NodeRow) -> tuple[bool, float]:
+    return row.state == OK, -(row.rates.ops_per_s if row.rates else 0)
+
+
+def format_number(number: float, step: int = 1_000) -> str:
+    """Format a number in at most five characters, such as `12.3k`. Pass `step=1024` for bytes."""
+    units = iter("kMGTPEZY" if step == 1_000 else "KMGTPEZY")
+    unit = ""
+    while number >= step:
+        number, unit = number / step, next(units)
+    return f"{number:.1f}{unit}" if unit and number < 100 else f"{number:.0f}{unit}"
+
+
+def format_latency(us: float | None) -> str:
+    """Format microseconds in a suitable unit."""
+    if us is None:
+        return "-"
+    for unit, factor in (("us", 1), ("ms", 1_000)):
+        if us < 1_000 * factor:
+            return f"{us / factor:.1f}{unit}" if us < 10 * factor else f"{us / factor:.0f}{unit}"
+    return f"{us / 1e6:.1f}s"

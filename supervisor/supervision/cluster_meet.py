@@ -1,0 +1,75 @@
+"""Implements CLUSTER MEET, which merges this host's empty cluster into another one."""
+
+from collections.abc import Iterator
+
+import attrs
+
+from pycluster.cluster.consensus.persistent_state import PersistentState
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.messages.join import NodeSlots
+from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.state_file import load
+from pycluster.supervisor.connections.probe import Target, execute
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.provisioning.joining import JoiningHost, JoinTarget
+from pycluster.supervisor.supervision.join_password import join_password
+
+
+@attrs.frozen
+class JoinResult:
+    """The other cluster has added this host to its cluster map, but the local bus has not been updated yet.
+
+    `config` is the host's config as a member of that cluster.
+    """
+
+    cluster_map: ClusterMap
+    host_id: str
+    config: ClusterConfig
+
+
+def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port: int) -> JoinResult | None:
+    """Join the cluster whose bus is at this address, with this host's nodes and their slots. Blocks.
+
+    Returns None if the host is already a member.
+
+    Raises:
+        InputError: this host has keys, or the clusters' slots overlap. Nothing was changed.
+    """
+    if not config.bus_port:
+        raise InputError("this cluster has no --bus-port, so other hosts could not reach it")
+    uses_password = config.takes_guests
+    secret = join_password(config) if uses_password else config.bus_secret
+    joiner = JoiningHost.contact(
+        JoinTarget(
+            host=host, port=bus_port, secret=secret, uses_password=uses_password, settings=config.settings
+        ),
+        bind_host=config.host,
+        announce_host=config.announce_host,
+        bus_port=config.bus_port,
+    )
+    if joiner.cluster.cluster_map.cluster_id == config.cluster_id:
+        return None
+    _state_file, state = load(directory.path / STATE_NAME)
+    assert isinstance(state, PersistentState), "a running bus has written the state in the current format"
+    if len(state.committed_map.hosts) > 1:
+        raise InputError(
+            "this cluster already has other hosts; run CLUSTER MEET from the other cluster instead"
+        )
+    for plan in config.nodes:
+        (count,) = execute(Target.for_local_node(config, plan), [("DBSIZE",)])
+        if count != 0:
+            raise InputError(
+                f"node {plan.name} has keys, which it would lose by joining; run CLUSTER MEET from the "
+                "other cluster instead"
+            )
+    with_secret = attrs.evolve(config, secret=joiner.cluster.secret or config.secret)
+    cluster_map, joined = joiner.join(with_secret, _owned_slots(state.committed_map))
+    return JoinResult(cluster_map, joiner.identity.host_id, joined)
+
+
+def _owned_slots(cluster_map: ClusterMap) -> Iterator[NodeSlots]:
+    for shard in cluster_map.shards:
+        if shard.slots:
+            yield NodeSlots(node_id=shard.primary_id, slots=shard.slots)

@@ -1,0 +1,223 @@
+"""The output of `up`: a table of nodes as they start, connection instructions, then one line per event.
+
+On a terminal the table is redrawn in place with rich. Otherwise each node's row is printed once it serves.
+"""
+
+import sys
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from datetime import datetime
+from typing import TYPE_CHECKING
+
+from pycluster.runtime import clock
+from pycluster.supervisor.processes.process import describe_status
+from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
+from pycluster.supervisor.report.limits import NodeLimit, describe_limits
+from pycluster.supervisor.report.report import SERVING, ClusterReport
+from pycluster.supervisor.report.table import COLUMNS, INITIAL_WIDTHS, fit_columns, format_row
+from pycluster.supervisor.supervision.display_options import DisplayOptions
+
+if TYPE_CHECKING:
+    from rich.table import Table
+
+    from pycluster.supervisor.supervision.children import Child, ChildEvent
+
+STATE_STYLES = {SERVING: "green", "starting": "yellow", "loading": "yellow", "restarting": "yellow"}
+
+
+class Display(ABC):
+    """Displays the progress of one supervisor run. Create it with `make_display`."""
+
+    def __init__(self, options: DisplayOptions) -> None:
+        self._options = options
+        self._is_ready = False
+
+    def show_event(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None:
+        """Display a child's lifecycle event. `report` is the current cluster state."""
+        if child.plan is None and event.name == "SERVING" and not child.restarts:
+            # Clients do not need the bus, so only its restarts are shown, not its first start.
+            return
+        if self._is_ready:
+            self._print_if_watched(f"{_wall_time()}  {describe(child, event)}")
+        else:
+            self._progress(child, event, report)
+
+    def ready(
+        self,
+        report: ClusterReport,
+        *,
+        problem: str = "",
+        awaited_hosts: str = "",
+        unwritten: Sequence[str] = (),
+    ) -> None:
+        """Show the final table and the connection instructions once startup is complete.
+
+        `problem` explains why some nodes are not serving. `awaited_hosts` names the other hosts that all nodes are
+        waiting for. `unwritten` lists the nodes that failed to write a newly required persistence file.
+        """
+        self._finish_table(report)
+        self._is_ready = True
+        took_s = (clock.monotonic_ms() - self._options.started_ms) / 1000
+        if report.nodes:
+            serving = sum(node.state == SERVING for node in report.nodes) if problem else len(report.nodes)
+            count = "1 node is serving" if serving == 1 else f"{serving} nodes are serving"
+            needed = Credentials(
+                needs_password=self._options.needs_password,
+                tls_files=self._options.tls_files,
+                metrics_port=self._options.metrics_port,
+            )
+            connect = connection_instructions(report, needed)
+            degraded_note = (
+                f", and all data is available without the remaining nodes\n{problem}" if problem else ""
+            )
+            state = f"{count} after {took_s:.2f} s{degraded_note}"
+            if awaited_hosts:
+                state = f"this host is up and will serve once the other hosts are reachable\n{awaited_hosts}"
+            origin = [f"cluster   {self._options.origin}"] if self._options.origin else []
+            limits = (
+                NodeLimit(node.name, node.plain_port, node.maxmemory_bytes, node.maxmemory_policy)
+                for node in report.nodes
+            )
+            summary = [*origin, *describe_limits(limits, report.memcached_ports), connect]
+            self._print("\n".join(["", state, "", *summary]))
+        else:
+            self._print("this host has no nodes; it only acts as a voter when needed\n")
+        ctrl_c_hint = ", or Ctrl-C" if self._options.is_foreground else ""
+        console = f"          {self._options.console}\n" if self._options.console else ""
+        self._print(
+            f"status    {self._options.status_command}\n{console}stop      {self._options.stop_command}{ctrl_c_hint}"
+        )
+        for line in unwritten:
+            self._print(line)
+        wanted = self._options.maxclients
+        clients = min((node.maxclients for node in report.nodes if node.maxclients), default=wanted)
+        if clients < wanted:
+            self._print(f"\nthe open file limit restricts a node to {clients} clients instead of {wanted}")
+            self._print("(raise it with ulimit -n before the next start)")
+
+    def stopping(self, *, saves: bool, notes: Sequence[str] = ()) -> None:
+        """Announce the shutdown. With `saves`, the nodes write their data to disk first."""
+        detail = "; nodes are saving their data (press Ctrl-C again to kill them)" if saves else ""
+        self.close()
+        self._print_if_watched(f"stopping{detail}")
+        for note in notes:
+            self._print_if_watched(note)
+
+    def stopped(self) -> None:
+        """Announce that all processes have exited."""
+        self._print_if_watched("stopped")
+
+    def close(self) -> None:  # noqa: B027 - only the live display needs cleanup
+        """Restore the terminal. Idempotent."""
+
+    @abstractmethod
+    def _progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None: ...
+
+    @abstractmethod
+    def _finish_table(self, report: ClusterReport) -> None: ...
+
+    def _print(self, text: str) -> None:
+        print(text, flush=True)
+
+    def _print_if_watched(self, text: str) -> None:
+        if self._options.is_foreground or not self._is_ready:
+            self._print(text)
+
+
+class PlainDisplay(Display):
+    """Prints one line per node once it serves, for pipes and log files."""
+
+    def __init__(self, options: DisplayOptions) -> None:
+        super().__init__(options)
+        self._shown: set[str] = set()
+        self._widths: Sequence[int] = INITIAL_WIDTHS
+
+    def _progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None:
+        if child.plan is None:
+            return
+        if event.name in ("EXITED", "FAILED", "LOADING"):
+            self._print(describe(child, event))
+        elif event.name == "SERVING" and child.name not in self._shown:
+            node = next(node for node in report.nodes if node.name == child.name)
+            # Remote primaries have longer names, and migrated slots form several ranges. Both are usually
+            # known by the time the first node serves.
+            self._widths = [
+                max(width, *(len(column.cell(each)) for each in report.nodes))
+                for width, column in zip(self._widths, COLUMNS, strict=True)
+            ]
+            if not self._shown:
+                self._print(format_row([column.title for column in COLUMNS], self._widths))
+            self._shown.add(child.name)
+            self._print(format_row([column.cell(node) for column in COLUMNS], self._widths))
+
+    def _finish_table(self, report: ClusterReport) -> None:
+        pass
+
+
+class LiveDisplay(Display):
+    """Redraws a table in place, for terminals."""
+
+    def __init__(self, options: DisplayOptions) -> None:
+        super().__init__(options)
+        from rich.live import Live
+
+        from pycluster.supervisor.terminal import Terminal
+
+        # Refresh on events instead of from a thread, so that nothing runs concurrently with the event loop.
+        self._live = Live(console=Terminal(), auto_refresh=False)
+        self._live.start()
+
+    def close(self) -> None:
+        self._live.stop()
+
+    def _progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None:
+        self._live.update(rich_table(report, width=self._live.console.width), refresh=True)
+
+    def _finish_table(self, report: ClusterReport) -> None:
+        self._live.update(rich_table(report, width=self._live.console.width), refresh=True)
+        self._live.stop()
+
+
+def make_display(options: DisplayOptions) -> Display:
+    """Return the display that suits standard output."""
+    return LiveDisplay(options) if sys.stdout.isatty() else PlainDisplay(options)
+
+
+def describe(child: "Child", event: "ChildEvent") -> str:
+    """Describe a child's lifecycle event in one line."""
+    match event.name:
+        case "STARTED":
+            text = f"started, pid {child.identity.pid}" if child.identity else "started"
+        case "ADOPTED":
+            text = f"adopted, pid {child.identity.pid}" if child.identity else "adopted"
+        case "LOADING":
+            text = "is loading its data"
+        case "SERVING":
+            text = "is serving"
+        case "LEFT":
+            text = "has left the cluster"
+        case "EXITED":
+            text = f"exited ({describe_status(child.exit_status)})"
+        case _:
+            text = "could not be started"
+    return f"{child.name} {text}"
+
+
+def rich_table(report: ClusterReport, *, width: int) -> "Table":
+    """Build the node table for a terminal of this width."""
+    from rich.table import Table
+    from rich.text import Text
+
+    # Without edge padding or overflowing titles, the table is as wide as the one in `status`.
+    table = Table(box=None, header_style="bold", pad_edge=False)
+    columns = fit_columns(COLUMNS, report.nodes, width=width)
+    for column in columns:
+        table.add_column(column.title, no_wrap=True)
+    for node in report.nodes:
+        *cells, state = (column.cell(node) for column in columns)
+        table.add_row(*cells, Text(state, style=STATE_STYLES.get(state, "red")))
+    return table
+
+
+def _wall_time() -> str:
+    return datetime.fromtimestamp(clock.unix_ms() / 1000).astimezone().strftime("%H:%M:%S")

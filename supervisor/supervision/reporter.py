@@ -1,0 +1,105 @@
+"""Builds the supervisor's report on the state of the cluster's processes."""
+
+import contextlib
+import os
+
+import trio
+
+from pycluster.supervisor.connections.probe import Target, probe_node
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.report.databases import LoadMeter
+from pycluster.supervisor.report.node_replies import NodeReply, ProbeError
+from pycluster.supervisor.report.report import (
+    SILENT,
+    ClusterReport,
+    ProcessReport,
+    UsageMeter,
+    node_reports,
+    remote_node_reports,
+)
+from pycluster.supervisor.supervision.children import Child, State
+from pycluster.supervisor.supervision.process_tree import ProcessTree
+
+# CPU usage is computed from two samples taken this far apart.
+USAGE_INTERVAL_S = 0.1
+
+CRASH_REPORT_TTL_MS = 600_000
+"""After a node has served this long, its last crash is no longer reported."""
+
+
+class ClusterReporter:
+    """Probes the nodes of a process tree and measures their resource usage."""
+
+    def __init__(self, directory: ClusterDirectory, tree: ProcessTree) -> None:
+        self._directory = directory
+        self._tree = tree
+        self._meter = UsageMeter()
+        self._loads = LoadMeter()
+
+    async def report(self, *, measures_usage: bool) -> ClusterReport:
+        """Return the current cluster state. Takes as long as the slowest node's reply, up to the probe
+        timeout.
+        """
+        children = (self._tree.bus, *self._tree.nodes)
+        for each in children:
+            each.usage = self._meter.read(each.identity.pid) if each.identity else None
+        node_replies: dict[str, NodeReply] = {}
+        async with trio.open_nursery() as tasks:
+            for each in self._tree.nodes:
+                tasks.start_soon(self._probe, each, node_replies)
+            if measures_usage:
+                tasks.start_soon(trio.sleep, USAGE_INTERVAL_S)
+        for each in children:
+            each.usage = self._meter.read(each.identity.pid) if each.identity else None
+        return self._compose(node_replies, marks_unresponsive=True)
+
+    def quick_report(self) -> ClusterReport:
+        """Return the last known state without probing any node."""
+        known = {
+            each.plan.node_id: each.node_reply for each in self._tree.nodes if each.plan and each.node_reply
+        }
+        return self._compose(known, marks_unresponsive=False)
+
+    def _compose(self, node_replies: dict[str, NodeReply], *, marks_unresponsive: bool) -> ClusterReport:
+        """Build a report. With `marks_unresponsive`, a serving node without a reply is reported as unresponsive."""
+        processes: dict[str, ProcessReport] = {}
+        for each in self._tree.nodes:
+            if each.plan is not None:
+                is_unresponsive = (
+                    marks_unresponsive
+                    and each.state is State.SERVING
+                    and each.plan.node_id not in node_replies
+                )
+                processes[each.plan.node_id] = _process_report(
+                    each, SILENT if is_unresponsive else str(each.state)
+                )
+        return ClusterReport(
+            cluster_id=self._tree.config.cluster_id,
+            directory=str(self._directory.path),
+            host=self._tree.config.host,
+            port=self._tree.config.port,
+            supervisor_pid=os.getpid(),
+            bus=_process_report(self._tree.bus, str(self._tree.bus.state)),
+            nodes=node_reports(self._tree.config, processes, node_replies, self._loads),
+            elsewhere=remote_node_reports(self._tree.config, node_replies),
+            memcached_ports=self._tree.config.open_memcached_ports,
+        )
+
+    async def _probe(self, each: Child, node_replies: dict[str, NodeReply]) -> None:
+        if each.plan is None or each.identity is None:
+            return
+        with contextlib.suppress(ProbeError):
+            node_reply = await probe_node(Target.for_local_node(self._tree.config, each.plan))
+            if node_reply.myself == each.plan.node_id:
+                node_replies[node_reply.myself] = node_reply
+
+
+def _process_report(each: Child, state: str) -> ProcessReport:
+    pid = each.identity.pid if each.identity else None
+    return ProcessReport(
+        pid=pid,
+        state=state,
+        restarts=each.restarts,
+        usage=each.usage if pid else None,
+        trouble=each.crash_reason if each.served_ms < CRASH_REPORT_TTL_MS else "",
+    )

@@ -1,0 +1,155 @@
+"""Planned node restarts: one at a time, each once another node of its shard can take over."""
+
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+
+import trio
+
+from pycluster.runtime import clock
+from pycluster.supervisor.directory.cluster_config import NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, StartError, SupervisorError
+from pycluster.supervisor.processes.process import SAVING_TIMEOUT_MS
+from pycluster.supervisor.report.redundancy import (
+    ClusterState,
+    unreplicated_primaries,
+    unsynced_peers,
+    unsynced_self,
+)
+from pycluster.supervisor.rolling_restart.replacement import collect_cluster_state
+from pycluster.supervisor.supervision.children import Child
+from pycluster.supervisor.supervision.process_tree import ProcessTree
+from pycluster.supervisor.wording import join_truncated
+
+log = logging.getLogger(__name__)
+
+SERVE_TIMEOUT_S = 30
+"""Timeout for a node to start serving, excluding the time to save and load its data."""
+STALL_TIMEOUT_MS = 10_000
+"""How long to wait for replicas that make no progress. Restarting without a replica loses nothing, but the
+data is unavailable meanwhile.
+"""
+SYNC_TIMEOUT_MS = 600_000
+"""How long to wait for replicas that are making progress."""
+FORCED_TIMEOUT_MS = 60_000
+"""How long a forced restart waits for replicas. Data that they lack is lost, but the node has to stop
+soon.
+"""
+POLL_INTERVAL_S = 0.2
+
+
+class NodeRestarter:
+    """Performs all planned restarts of one host's nodes."""
+
+    def __init__(self, directory: ClusterDirectory, tree: ProcessTree) -> None:
+        self._directory = directory
+        self._tree = tree
+        self._lock = trio.Lock()
+
+    async def restart(self, name: str, *, is_forced: bool = False) -> str:
+        """Restart a node gracefully, and wait until it serves and is in sync.
+
+        With `is_forced`, data that no other node has is discarded instead of being saved first.
+
+        Returns:
+            A warning if the node's sync makes no progress, otherwise an empty string.
+
+        Raises:
+            InputError: there is no such node.
+            StartError: the node cannot save data that no other node has and keeps serving, or it does not
+                come back.
+        """
+        async with self._lock:
+            node = self._child_of(self._tree.config.node(name))
+            has_no_replica = await self._wait_for_replicas(node, is_forced=is_forced) and not is_forced
+            # The node may have to save its data and then load it again.
+            timeout_s = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000
+            with trio.move_on_after(timeout_s) as scope:
+                await self._tree.restart(node, has_no_replica=has_no_replica, is_forced=is_forced)
+            if scope.cancelled_caught:
+                raise StartError(f"{node.name} is still not serving {timeout_s} s after its restart")
+        return await self._wait_in_sync(node)
+
+    async def restart_each(self, plans: Sequence[NodePlan]) -> list[str]:
+        """Restart nodes, replicas first, to apply settings that are only read at startup.
+
+        Returns the errors. If a node does not come back, the remaining nodes are not restarted.
+        """
+        remaining = {plan.node_id: plan for plan in plans}
+        while remaining:
+            try:
+                # Each switchover changes the roles.
+                state = await self._cluster_state()
+                nodes = () if state is None else state.report.nodes
+                replicas = [
+                    node.node_id for node in nodes if node.role == "replica" and node.node_id in remaining
+                ]
+                plan = remaining.pop((replicas or list(remaining))[0])
+                log.info("restarting %s to apply its new settings", plan.name)
+                await self.restart(plan.name)
+            except SupervisorError as exc:
+                log.error("%s", exc)
+                return [str(exc)]
+        return []
+
+    def _child_of(self, plan: NodePlan) -> Child:
+        for node in self._tree.nodes:
+            if node.plan and node.plan.node_id == plan.node_id:
+                return node
+        raise InputError(f"node {plan.name} is being removed from the cluster")
+
+    async def _wait_for_replicas(self, node: Child, *, is_forced: bool) -> bool:
+        """Wait until the other replicas of the node's shard are up to date or have stopped making progress.
+
+        Returns True if no replica can take over from the node.
+        """
+        timeout_ms = FORCED_TIMEOUT_MS if is_forced else SYNC_TIMEOUT_MS
+        state, lagging = await self._wait(node, unsynced_peers, "before restarting it", timeout_ms=timeout_ms)
+        if lagging:
+            log.warning("restarting %s without waiting any longer for %s", node.name, join_truncated(lagging))
+            return True
+        return state is None or node.name in unreplicated_primaries(state)
+
+    async def _wait_in_sync(self, node: Child) -> str:
+        """Wait until a restarted node is in sync. Return a warning if it stops making progress."""
+        _cluster_state, lagging = await self._wait(
+            node, unsynced_self, "to finish syncing", timeout_ms=SYNC_TIMEOUT_MS
+        )
+        return f"{node.name} has not finished syncing; check its progress with `status`" if lagging else ""
+
+    async def _wait(
+        self,
+        node: Child,
+        missing: Callable[[ClusterState, str], Mapping[str, bool]],
+        purpose: str,
+        *,
+        timeout_ms: int,
+    ) -> tuple[ClusterState | None, list[str]]:
+        """Wait until no replica is lagging, or the lagging ones stall. Return the last cluster state and
+        their names.
+        """
+        assert node.plan is not None, "the child is a node, not the bus"
+        started_ms = last_progress_ms = clock.monotonic_ms()
+        last_logged = ""
+        while (state := await self._cluster_state()) and (lagging := missing(state, node.plan.node_id)):
+            now_ms = clock.monotonic_ms()
+            if any(lagging.values()):
+                last_progress_ms = now_ms
+            if now_ms - last_progress_ms >= STALL_TIMEOUT_MS or now_ms - started_ms >= timeout_ms:
+                return state, list(lagging)
+            if last_logged != (last_logged := join_truncated(list(lagging))):
+                log.info("%s: waiting for %s %s", node.name, last_logged, purpose)
+            await trio.sleep(POLL_INTERVAL_S)
+        return state, []
+
+    async def _cluster_state(self) -> ClusterState | None:
+        """Return the current cluster state, or None if it is unavailable, in which case callers do not
+        wait.
+        """
+        collect = partial(collect_cluster_state, self._directory, self._tree.config)
+        try:
+            return await trio.to_thread.run_sync(collect, abandon_on_cancel=True)
+        except SupervisorError as exc:
+            log.warning("cannot get the state of the other nodes: %s", exc)
+            return None

@@ -1,0 +1,448 @@
+"""The supervisor's main loop: its process tree, control socket, signal handling and user output."""
+
+import contextlib
+import json
+import logging
+import os
+import signal
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from functools import partial
+from typing import Any
+
+import attrs
+import trio
+
+from pycluster.runtime import clock
+from pycluster.supervisor.backups.options import BackupOptions
+from pycluster.supervisor.backups.scheduler import BackupScheduler
+from pycluster.supervisor.connections.control import ControlServer
+from pycluster.supervisor.diagnostics.hosts import shutdown_warnings
+from pycluster.supervisor.directory.adoption import bus_startup_settings
+from pycluster.supervisor.directory.bus_state import load_cluster_map, recover_state
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.own_certificate import ensure_certificate
+from pycluster.supervisor.errors import InputError, StartError, SupervisorError
+from pycluster.supervisor.processes.forker import Forker, ForkServerProcess
+from pycluster.supervisor.processes.plain_sockets import PlainSockets
+from pycluster.supervisor.provisioning.exposure import exposure_warnings
+from pycluster.supervisor.provisioning.initial_persistence import InitialFile
+from pycluster.supervisor.provisioning.joining import write_joined_state
+from pycluster.supervisor.provisioning.live_settings import (
+    ApplyResult,
+    ack_replicas_delta,
+    apply_to_running_nodes,
+)
+from pycluster.supervisor.provisioning.settings_validation import check_change
+from pycluster.supervisor.provisioning.shared_ports import ports_with_existing_shards
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.report.report import (
+    ClusterReport,
+)
+from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
+from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+from pycluster.supervisor.supervision.children import Child, ChildEvent
+from pycluster.supervisor.supervision.cluster_meet import meet
+from pycluster.supervisor.supervision.display import Display
+from pycluster.supervisor.supervision.initial_persistence import wait_written
+from pycluster.supervisor.supervision.join_password import join_password
+from pycluster.supervisor.supervision.membership import Membership
+from pycluster.supervisor.supervision.process_tree import ProcessTree
+from pycluster.supervisor.supervision.reporter import ClusterReporter
+from pycluster.supervisor.supervision.restarts import NodeRestarter
+from pycluster.supervisor.supervision.secret_rotation import SecretRotation
+from pycluster.supervisor.supervision.settings_retry import SettingsRetrier
+from pycluster.supervisor.supervision.settings_sync import SettingsSync
+from pycluster.supervisor.supervision.startup_monitor import StartupMonitor, start_timeout_s
+
+log = logging.getLogger(__name__)
+
+RESTART_TIMEOUT_S = 30
+
+
+@attrs.frozen(kw_only=True)
+class RunOptions:
+    """The options for one supervisor run.
+
+    Attributes:
+        lifeline: A socket descriptor, or None. One JSON line is written to it when the cluster serves, and
+            everything is stopped when its other end closes.
+        on_serving: Called when the cluster serves, with whether the nodes have applied the new settings. A
+            daemon uses it to detach from its terminal.
+        keep_on_failure: Processes were already running, so a failed start must not stop them.
+        to_restart: Adopted nodes that need a restart to apply changed settings.
+        unapplied_settings: By node id, the names of settings that adopted nodes have not applied.
+        initial_files: Persistence files that adopted nodes are writing for new settings. The cluster is
+            announced only once they are done.
+        settings_rejected: Whether adopted nodes rejected their new settings.
+    """
+
+    lifeline: int | None = None
+    on_serving: Callable[[bool], None] | None = None
+    keep_on_failure: bool = False
+    to_restart: tuple[NodePlan, ...] = ()
+    unapplied_settings: Mapping[str, Collection[str]] = attrs.field(factory=dict)
+    initial_files: Mapping[NodePlan, InitialFile] = attrs.field(factory=dict)
+    settings_rejected: bool = False
+
+
+class SupervisorRun:
+    """Runs the supervisor until a signal, a request or the closing of the lifeline stops it."""
+
+    def __init__(
+        self,
+        directory: ClusterDirectory,
+        config: ClusterConfig,
+        fork_server: ForkServerProcess,
+        display: Display,
+        options: RunOptions,
+        sockets: PlainSockets,
+    ) -> None:
+        self._directory = directory
+        self._display = display
+        self._options = options
+        forker = Forker(directory.supervisor_log, fork_server)
+        self._tree = ProcessTree(directory, config, forker, self._on_child_event, sockets)
+        self._restarter = NodeRestarter(directory, self._tree)
+        self._membership = Membership(directory, self._tree, self._rebalance_memory)
+        self._startup = StartupMonitor(directory, self._tree, self.report)
+        self._reporter = ClusterReporter(directory, self._tree)
+        self._stop_requested = trio.Event()
+        self._serving = False
+        self._change_lock = trio.Lock()
+        self._secrets = SecretRotation(directory, self._tree, self._restart_bus, self._change_lock)
+        self._settings_retrier = SettingsRetrier(
+            directory, self._tree, self._restarter.restart_each, self._change_lock
+        )
+        self._settings_sync = SettingsSync(directory, self._tree, self._settings_retrier, self._change_lock)
+        self._backups = BackupScheduler(directory.path, lambda: self._config.cluster_id)
+        self._stopped = trio.Event()
+        self._problems: list[str] = []
+        self._is_interrupted = False
+        self._token = clock.new_token()
+        self.replacement: ReexecCommand | None = None
+        """The program that takes over the bus and the nodes after `run` returns; None if they were
+        stopped.
+        """
+
+    @property
+    def _config(self) -> ClusterConfig:
+        return self._tree.config
+
+    async def run(self) -> list[str]:
+        """Start the cluster, keep it running, and stop it on request.
+
+        Returns:
+            A message for each node that did not exit cleanly. Empty if `replacement` is set.
+
+        Raises:
+            StartError: the cluster failed to start, and the processes that were started have been stopped.
+            KeyboardInterrupt: a signal arrived during startup, or a second one during shutdown.
+        """
+        # Install this before the first checkpoint: trio's default Ctrl-C handling would leave processes
+        # behind.
+        with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+            return await self._run(signals)
+
+    async def _run(self, signals: AsyncIterator[int]) -> list[str]:
+        control = ControlServer(
+            self._directory.control_socket, self._handle, marker_file=self._directory.config_file
+        )
+        listener = control.listen()
+        async with trio.open_nursery() as tasks:
+            tasks.start_soon(control.serve, listener)
+            tasks.start_soon(self._watch_signals, signals)
+            if self._options.lifeline is not None:
+                tasks.start_soon(self._watch_lifeline, self._options.lifeline)
+            tasks.start_soon(self._tree.run)
+            if self._options.keep_on_failure:
+                tasks.start_soon(self._resume_change, self._membership.complete_joins)
+            failure = await self._wait_for_startup()
+            if failure is None:
+                tasks.start_soon(self._resume_change, self._membership.complete_removals)
+                tasks.start_soon(self._restarter.restart_each, self._options.to_restart)
+                tasks.start_soon(self._secrets.rotate_weak_secrets)
+                self._settings_retrier.record(self._options.unapplied_settings)
+                tasks.start_soon(self._settings_retrier.run)
+                tasks.start_soon(self._settings_sync.run)
+                tasks.start_soon(self._backups.run)
+                await self._stop_requested.wait()
+            if self.replacement is not None:
+                # Until this returns, a `Down` request or a signal can still cancel the replacement.
+                await control.finish()
+            if self.replacement is None and (failure is None or not self._options.keep_on_failure):
+                if failure is None:
+                    notes = shutdown_warnings(self._directory, self._config)
+                    self._display.stopping(saves=self._config.saves_on_stop, notes=notes)
+                self._problems = await self._tree.stop()
+            self._stopped.set()
+            self._directory.control_socket.unlink(missing_ok=True)
+            if self.replacement is None:
+                await control.finish()
+            tasks.cancel_scope.cancel()
+        if self.replacement is not None:
+            return []
+        log.info("stopped")
+        if failure is not None:
+            raise failure
+        self._display.stopped()
+        if self._is_interrupted:
+            raise KeyboardInterrupt
+        return self._problems
+
+    async def _resume_change(self, change: Callable[[], Awaitable[None]]) -> None:
+        """Resume a change that a previous supervisor started."""
+        async with self._change_lock:
+            try:
+                await change()
+            except SupervisorError as exc:
+                log.error("%s", exc)
+
+    async def _wait_for_startup(self) -> StartError | None:
+        """Wait until the cluster serves or a stop is requested. Return the error if startup fails."""
+        try:
+            problem = await self._startup.wait(self._stop_requested)
+        except StartError as exc:
+            return exc
+        if self._tree.is_serving or problem or self._startup.awaited_hosts:
+            self._serving = True
+            await self._announce(problem)
+        return None
+
+    async def _announce(self, problem: str) -> None:
+        for note in await trio.to_thread.run_sync(exposure_warnings, self._directory, self._config):
+            log.warning("%s", note)
+        unwritten = await wait_written(self._directory, self._options.initial_files, self._stop_requested)
+        for line in unwritten:
+            log.error("%s", line)
+        report = await self.report()
+        self._display.ready(
+            report, problem=problem, awaited_hosts=self._startup.awaited_hosts, unwritten=unwritten
+        )
+        if self._options.lifeline is not None:
+            line = json.dumps({"report": report.to_plain()}) + "\n"
+            with contextlib.suppress(OSError):
+                os.write(self._options.lifeline, line.encode())
+        if self._options.on_serving is not None:
+            self._options.on_serving(not (unwritten or self._options.settings_rejected))
+
+    def _on_child_event(self, each: Child, event: ChildEvent) -> None:
+        if not self._serving:
+            self._startup.handle(each, event)
+        self._display.show_event(each, event, self._reporter.quick_report())
+
+    async def _watch_signals(self, signals: AsyncIterator[int]) -> None:
+        async for signum in signals:
+            log.info("stopping on %s", signal.Signals(signum).name)
+            if self.replacement is not None:
+                # Cancel the replacement and stop the cluster instead.
+                self.replacement = None
+                continue
+            # A signal is the normal way to stop a running cluster. During startup or shutdown it is an
+            # interruption.
+            self._is_interrupted = not self._serving or self._stop_requested.is_set()
+            if self._stop_requested.is_set():
+                # Second signal: kill all processes instead of waiting.
+                self._tree.kill()
+            self._stop_requested.set()
+
+    async def _watch_lifeline(self, descriptor: int) -> None:
+        while True:
+            await trio.lowlevel.wait_readable(descriptor)
+            try:
+                data = os.read(descriptor, 1024)
+            except OSError:
+                data = b""
+            if not data:
+                log.info("stopping: the process that started this cluster has exited")
+                self._stop_requested.set()
+                return
+
+    async def _handle(self, request: dict[str, Any]) -> dict[str, Any]:
+        match request.get("t"):
+            case "Ping":
+                return {"t": "Done", "token": self._token, "is_coming_up": not self._serving}
+            case "Status":
+                return {"t": "Report", "report": (await self.report()).to_plain()}
+            case "Restart":
+                is_forced = bool(request.get("force"))
+                problem = await self._restarter.restart(str(request.get("node")), is_forced=is_forced)
+                return {"t": "Done", "problem": problem}
+            case "RestartBus":
+                async with self._change_lock:
+                    if problems := await self._restart_bus():
+                        raise StartError(problems[0])
+                return {"t": "Done"}
+            case "GiveWay":
+                return await self._handle_replace(ReexecCommand.from_plain(request))
+            case "Wait":
+                return await self._wait(request.get("without_pids"))
+            case "Configure":
+                return await self._configure(request)
+            case "TrySettings":
+                given, unset = request["given"], request["taken_back"]
+                await trio.to_thread.run_sync(check_change, self._directory, self._config, given, unset)
+                return {"t": "Done"}
+            case "AwaitSettings":
+                problem, settings_rejected = await self._settings_sync.wait_applied(request["since"])
+                return {"t": "Done", "problem": problem, "is_refused": settings_rejected}
+            case "ScheduleBackups":
+                wanted = BackupOptions(request["folder"], request["every"], request["keep"])
+                self._backups.set_schedule(wanted.applied_to(self._directory))
+                return {"t": "Done"}
+            case "AddNodes":
+                async with self._change_lock:
+                    return await self._membership.handle_add(request)
+            case "RemoveNode":
+                async with self._change_lock:
+                    return await self._membership.handle_remove(request)
+            case "Meet":
+                return await self._meet(str(request["host"]), int(request["bus_port"]))
+            case "GuestPassword":
+                address = str(request["address"])
+                password = await trio.to_thread.run_sync(join_password, self._config, address)
+                return {"t": "Done", "password": password}
+            case "Recover":
+                return await self._recover([str(each) for each in request["lost"]])
+            case "Down":
+                log.info("stopping on request from the command line")
+                self.replacement = None
+                self._stop_requested.set()
+                await self._stopped.wait()
+                return {"t": "Done", "problems": self._problems}
+            case other:
+                raise InputError(f"unknown request {other!r}")
+
+    async def _handle_replace(self, replacement: ReexecCommand) -> dict[str, Any]:
+        """Exit so that `replacement` can replace this supervisor. The bus and the nodes keep running."""
+        async with self._change_lock:
+            if not self._serving or self._stop_requested.is_set():
+                raise StartError("cannot replace the supervisor while the cluster is starting or stopping")
+            log.info("replacing this supervisor with %s", replacement.words[0])
+            self.replacement = replacement
+            self._stop_requested.set()
+        return {"t": "Done"}
+
+    async def _meet(self, host: str, bus_port: int) -> dict[str, Any]:
+        """Join this host's nodes to the cluster whose bus is at this address."""
+        async with self._change_lock:
+            accepted = await trio.to_thread.run_sync(meet, self._directory, self._config, host, bus_port)
+            if accepted is not None:
+                after = accepted.config
+                log.info("joining cluster %.8s at %s:%d", after.cluster_id, host, bus_port)
+                prepare = partial(
+                    write_joined_state, self._directory, after, accepted.cluster_map, accepted.host_id
+                )
+                await self._secrets.switch_to(after, prepare)
+        return {"t": "Done"}
+
+    async def _recover(self, lost: Sequence[str]) -> dict[str, Any]:
+        """Drop the `lost` hosts, so that this host has a quorum by itself."""
+        async with self._change_lock:
+            log.warning("forcing a quorum on this host alone, without %s", ", ".join(lost))
+            if problems := await self._restart_bus(partial(recover_state, self._directory, lost)):
+                raise StartError(problems[0])
+        return {"t": "Done"}
+
+    async def _restart_bus(self, prepare: Callable[[], None] | None = None) -> list[str]:
+        """Restart the bus to apply settings that it only reads at startup. Return the errors."""
+        # Wait for the fork server first: in a multi-host cluster, nodes cannot do without a bus for long.
+        await self._tree.wait_fork_server_ready()
+        log.info("restarting the bus")
+        with trio.move_on_after(RESTART_TIMEOUT_S) as scope:
+            await self._tree.restart_bus(prepare)
+        return (
+            [f"the bus is still not serving {RESTART_TIMEOUT_S} s after its restart"]
+            if scope.cancelled_caught
+            else []
+        )
+
+    async def _configure(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Apply new settings, and reply once all nodes have applied them."""
+        async with self._change_lock:
+            before = self._config
+            given = UpOptions(
+                settings=request["settings"],
+                cache=request.get("cache"),
+                port_settings=request.get("port_settings", {}),
+                plain_ports=tuple(request.get("plain_ports", ())),
+                closed_ports=tuple(request.get("closed_ports", ())),
+                memcached_ports=MemcachedPort.read_all(request.get("memcached_ports")),
+                makes_certificates=request.get("makes_certificates", False),
+                tls_names=request.get("tls_names"),
+            )
+            after = attrs.evolve(
+                given.with_certificate(given.with_memory(before).with_settings(given.settings)),
+                log_format=request["log_format"],
+                bus_port=request.get("bus_port", before.bus_port),
+                bus_secret=request.get("bus_secret", before.bus_secret),
+                announce_host=request.get("announce_host", before.announce_host),
+                metrics_port=request.get("metrics_port", before.metrics_port),
+                console_port=request.get("console_port", before.console_port),
+                console_bind=request.get("console_bind", before.console_bind),
+            )
+            after = after.in_folder(self._directory.path)
+            await trio.to_thread.run_sync(ensure_certificate, self._directory, after)
+            cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
+            primaries = {
+                shard.plain_port: shard.primary_id for shard in cluster_map.shards if shard.plain_port
+            }
+            wanted = given.with_ports(after, primaries)
+            after = attrs.evolve(
+                after, memcached_ports=ports_with_existing_shards(wanted.memcached_ports, after)
+            )
+            self._tree.open_ports(after)
+            self._directory.write(after)
+            self._tree.apply_config(after)
+            change = partial(apply_to_running_nodes, self._directory, dropped=request.get("dropped", ()))
+            outcome: ApplyResult | None = None
+            if ack_replicas_delta(before, after) > 0:
+                outcome = await trio.to_thread.run_sync(change, before, after)
+            failures = (
+                await self._restart_bus()
+                if bus_startup_settings(before) != bus_startup_settings(after)
+                else []
+            )
+            existing = {plan.node_id for plan in after.nodes}
+            leaving = [plan for plan in wanted.nodes if plan.is_leaving]
+            if added := [plan for plan in wanted.nodes if plan.node_id not in existing]:
+                # Counting both the new and the leaving nodes would evict more than the final shares require.
+                await self._membership.add(
+                    added, memcached_ports=wanted.memcached_ports, defers_shares=bool(leaving)
+                )
+            if leaving:
+                await self._membership.remove(leaving, drops_data=bool(given.closed_ports))
+            if outcome is None:
+                # Use the current config, whose memory shares include the new nodes.
+                outcome = await trio.to_thread.run_sync(change, before, self._config)
+            failures += await self._restarter.restart_each(outcome.to_restart)
+            problems = [*outcome.problems, *failures]
+            self._settings_retrier.record(outcome.unapplied_settings)
+            if not outcome.unapplied_settings:
+                problems += await self._settings_retrier.retry_once()
+        restarted = 0 if failures else len(outcome.to_restart)
+        has_failed = outcome.settings_rejected or bool(failures)
+        return {"t": "Done", "problems": problems, "has_failed": has_failed, "restarted": restarted}
+
+    async def _rebalance_memory(self, before: ClusterConfig) -> None:
+        """Redistribute `--cache` after nodes were added or removed. `before` is the previous config."""
+        if not before.cache:
+            return
+        change = partial(apply_to_running_nodes, self._directory, before, self._config)
+        outcome = await trio.to_thread.run_sync(change)
+        for problem in outcome.problems:
+            log.warning("%s", problem)
+        self._settings_retrier.record(outcome.unapplied_settings)
+
+    async def _wait(self, without_pids: object) -> dict[str, Any]:
+        if not isinstance(without_pids, list):
+            raise InputError("without_pids must be a list")
+        with trio.move_on_after(start_timeout_s(len(self._config.nodes))) as scope:
+            await self._tree.wait_serving(without_pids=without_pids)
+        if scope.cancelled_caught:
+            raise self._startup.error()
+        return {"t": "Done"}
+
+    async def report(self) -> ClusterReport:
+        """Return a report on the current state of the cluster."""
+        return await self._reporter.report(measures_usage=self._serving)

@@ -1,0 +1,160 @@
+"""Applies cluster-wide settings to this host's nodes as the bus receives them."""
+
+import logging
+from collections.abc import Collection
+from functools import partial
+
+import trio
+
+from pycluster.cluster.map.cluster_settings import ClusterSettings
+from pycluster.cluster.messages.local import (
+    BusStatusRequest,
+    MessageError,
+    UnknownMessageError,
+    decode,
+    encode,
+)
+from pycluster.cluster.messages.settings import SettingsUpdate, WatchSettings
+from pycluster.runtime.frames import FrameError, FrameStream
+from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX, users_in_setting_names
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.provisioning.initial_persistence import start_initial_files
+from pycluster.supervisor.provisioning.live_settings import apply_to_running_nodes, drop_node_overrides
+from pycluster.supervisor.settings.settings import describe_changes
+from pycluster.supervisor.supervision.process_tree import ProcessTree
+from pycluster.supervisor.supervision.settings_retry import SettingsRetrier
+
+log = logging.getLogger(__name__)
+
+RECONNECT_S = 0.1
+RETRY_S = 5.0
+"""Delay before retrying a change that failed, for example on a full disk."""
+APPLY_TIMEOUT_S = 3.0
+"""How long the author of a change waits for this host's nodes. Busy nodes may apply it later."""
+
+
+class SettingsSync:
+    """Applies the cluster map's settings while `run` is active.
+
+    Args:
+        directory: The cluster directory.
+        tree: The cluster's processes.
+        missed: Retries the nodes that do not respond.
+        change_lock: The lock that is held while settings change.
+    """
+
+    def __init__(
+        self, directory: ClusterDirectory, tree: ProcessTree, retrier: SettingsRetrier, change_lock: trio.Lock
+    ) -> None:
+        self._directory = directory
+        self._tree = tree
+        self._retrier = retrier
+        self._change_lock = change_lock
+        self._version = -1
+        self._problems: list[str] = []
+        self._settings_rejected = False
+        self._applied = trio.Event()
+
+    async def run(self) -> None:
+        """Subscribe to settings changes from the bus until cancelled, reconnecting when it restarts."""
+        while True:
+            try:
+                async with FrameStream(await trio.open_unix_socket(self._directory.bus_socket)) as frames:
+                    await self._listen(frames)
+            except (OSError, trio.BrokenResourceError, FrameError, MessageError) as exc:
+                log.debug("waiting for settings updates from the bus: %s", exc)
+            await trio.sleep(RECONNECT_S)
+
+    async def wait_applied(self, since: int) -> tuple[str, bool]:
+        """Wait up to `APPLY_TIMEOUT_S` for the nodes to apply settings newer than version `since`.
+
+        Returns the problems as text, if any, and whether nodes rejected the settings.
+        """
+        with trio.move_on_after(APPLY_TIMEOUT_S):
+            while self._version <= since:
+                await self._applied.wait()
+            return "; ".join(self._problems), self._settings_rejected
+        return "; ".join(
+            self._problems
+        ) or "its nodes will apply the change as soon as they can", self._settings_rejected
+
+    async def _listen(self, frames: FrameStream) -> None:
+        # An older bus closes the connection if the first message is unknown, but only replies with an error
+        # to a later one. The connection then ends when that bus is replaced.
+        await frames.send(encode(BusStatusRequest(with_nodes=False)))
+        await frames.send(encode(WatchSettings(request_id=0)))
+        while (frame := await frames.receive()) is not None:
+            try:
+                message = decode(frame)
+            except UnknownMessageError:
+                continue
+            if isinstance(message, SettingsUpdate):
+                await self._apply_with_retry(message.settings)
+
+    async def _apply_with_retry(self, common: ClusterSettings) -> None:
+        while True:
+            async with self._change_lock:
+                try:
+                    self._problems = await self._apply(self._tree.config.with_cluster_wide(common))
+                    break
+                except (SupervisorError, OSError) as exc:
+                    log.error("cannot apply the cluster-wide settings: %s", exc)
+                    self._problems, self._settings_rejected = [str(exc)], True
+            await trio.sleep(RETRY_S)
+        self._version = common.version
+        self._applied.set()
+        self._applied = trio.Event()
+
+    async def _apply(self, after: ClusterConfig) -> list[str]:
+        """Apply the new settings to the nodes, and return the problems that they report."""
+        before = self._tree.config
+        self._settings_rejected = False
+        if after.common == before.common:
+            return []
+        names = {
+            name
+            for name in before.common.keys() | after.common.keys()
+            if before.common.get(name) != after.common.get(name)
+        }
+        for line in describe_changes(before.settings, after.settings):
+            log.info("cluster-wide change: %s", line)
+        # Processes that start in the meantime get the new settings. The file is written last, so that the
+        # next supervisor redoes the change if this one exits early.
+        self._tree.apply_config(after)
+        try:
+            await trio.to_thread.run_sync(self._drop_node_overrides, after, names)
+            change = partial(apply_to_running_nodes, self._directory, before, after, dropped=names)
+            outcome = await trio.to_thread.run_sync(change)
+            start_files = partial(start_initial_files, self._directory, before, after, dropped=names)
+            await trio.to_thread.run_sync(start_files)
+            await trio.to_thread.run_sync(self._directory.write, after)
+        except BaseException:
+            self._tree.apply_config(before)
+            raise
+        self._retrier.record(outcome.unapplied_settings)
+        for problem in outcome.problems:
+            log.warning("%s", problem)
+        self._settings_rejected = outcome.settings_rejected
+        return list(outcome.problems)
+
+    def _drop_node_overrides(self, after: ClusterConfig, names: Collection[str]) -> None:
+        """Remove the per-node overrides that nodes have saved for their next start."""
+        from pycluster.node.kept_settings import follow_users
+
+        settings = [name for name in names if not name.startswith(USER_SETTING_PREFIX)]
+        drop_node_overrides(self._directory, after, lambda _plan: dict.fromkeys(settings, ""))
+        rules = {
+            user: after.common[USER_SETTING_PREFIX + user].value
+            if USER_SETTING_PREFIX + user in after.common
+            else ""
+            for user in users_in_setting_names(names)
+        }
+        for plan in after.nodes if rules else ():
+            folder = self._directory.node_directory(plan)
+            try:
+                follow_users(folder, rules)
+            except ConfigFileError as exc:
+                raise InputError(f"{folder / KEPT_NAME}: {exc}") from exc

@@ -1,0 +1,113 @@
+"""Restores a backup's function libraries and ACL users into a cluster."""
+
+from collections.abc import Mapping, Sequence
+
+from pycluster.client import Cluster, ClusterError, ResponseError
+from pycluster.runtime.text import split_on_spaces
+from pycluster.runtime.user_lines import DEFAULT_USER, user_name
+from pycluster.transfer.backup.sources import fetch_functions
+from pycluster.transfer.errors import TargetError
+
+_DEFAULT_USER_RULES = frozenset({"on", "nopass", "~*", "&*", "+@all", "sanitize-payload", "alldbs"})
+"""The rules that an unmodified default user can have in any Redis or Valkey version."""
+_INVALID_RULE = "pycluster-dry-run"
+
+
+def functions_to_restore(client: Cluster[bytes], functions: Mapping[str, str], *, replace: bool) -> list[str]:
+    """Return the names of libraries that the target lacks or, with `replace`, has in a different version."""
+    existing = fetch_functions(client) if functions else {}
+    return [
+        name
+        for name, code in functions.items()
+        if name not in existing or (replace and existing[name] != code)
+    ]
+
+
+def load_functions(client: Cluster[bytes], codes: Sequence[str]) -> None:
+    """Load libraries on all primaries, replacing any with the same name. Raises TargetError."""
+    for code in codes:
+        try:
+            replies = client.execute_all(
+                "FUNCTION", "LOAD", "REPLACE", code.encode("utf-8", "surrogateescape")
+            )
+        except ClusterError as exc:
+            raise TargetError(f"the target rejected a function library: {exc}") from exc
+        for reply in replies.values():
+            if isinstance(reply, Exception):
+                raise TargetError(f"the target rejected a function library: {reply}") from reply
+
+
+def users_to_restore(
+    backup: Sequence[str], existing: Sequence[str], *, replace: bool, is_new: bool
+) -> list[str]:
+    """Return the ACL lines, without the ``user`` prefix, of the users to create or replace in the target.
+
+    An unmodified default user is ignored, so restoring a passwordless backup does not remove the target's
+    password. Unless the target ``is_new``, its default user is never changed, because clients are using it.
+    """
+    users = {user_name(line): line for line in _normalize_user_lines(existing)}
+    preserved = {name for name in users if not replace} | (set() if is_new else {DEFAULT_USER})
+    return [
+        line
+        for line in _normalize_user_lines(backup)
+        if user_name(line) not in preserved and users.get(user_name(line)) != line
+    ]
+
+
+def without_unknown_rules(client: Cluster[bytes], line: str) -> tuple[str, list[str]]:
+    """Remove rules for commands unknown to the target from a user's line. Return the line and the removed
+    rules.
+
+    A rule that denies an unknown category is kept: the target may have those commands in another category.
+    """
+    name, *args = split_on_spaces(line)
+    if not acl_rule_error(client, name, args):
+        return line, []
+    kept, removed = [name], []
+    for arg in args:
+        # The last rule of a selector carries its closing parenthesis.
+        rule = arg.removesuffix(")")
+        is_removable = rule.startswith(("+", "-")) and not rule.startswith("-@")
+        if is_removable and "Unknown command" in acl_rule_error(client, name, [rule]):
+            removed.append(rule)
+            kept[-1] += arg.removeprefix(rule)
+        else:
+            kept.append(arg)
+    return " ".join(kept), removed
+
+
+def acl_rule_error(client: Cluster[bytes], name: str, rules: Sequence[str]) -> str:
+    """Return the target's error for these ACL rules, or an empty string. Changes nothing.
+
+    `ACL SETUSER` is atomic and reports the first invalid rule, so a final invalid rule makes it a dry run.
+    """
+    try:
+        client.execute("ACL", "SETUSER", name, "reset", *rules, _INVALID_RULE, node=client.primaries[0])
+    except ResponseError as exc:
+        return "" if _INVALID_RULE in exc.message else exc.message
+    raise TargetError(f"the target does not validate ACL rules: it accepted {_INVALID_RULE!r} for {name}")
+
+
+def set_users(client: Cluster[bytes], lines: Sequence[str]) -> bool:
+    """Create or replace users on all nodes. Return whether they were persisted. Raises TargetError."""
+    for line in lines:
+        name, *rules = split_on_spaces(line)
+        for reply in client.execute_all("ACL", "SETUSER", name, "reset", *rules, replicas=True).values():
+            if isinstance(reply, Exception):
+                raise TargetError(f"the target rejected user {name}: {reply}") from reply
+    for args in (("ACL", "SAVE"), ("CONFIG", "REWRITE")):
+        replies = client.execute_all(*args, replicas=True).values()
+        if not any(isinstance(reply, ResponseError) for reply in replies):
+            return True
+    return False
+
+
+def _normalize_user_lines(lines: Sequence[str]) -> list[str]:
+    """Strip the ``user`` prefix from each line and drop an unmodified default user."""
+    users = (line.removeprefix("user ") for line in lines)
+    return [line for line in users if not _is_unmodified_default_user(line)]
+
+
+def _is_unmodified_default_user(line: str) -> bool:
+    name, *rules = split_on_spaces(line)
+    return name == DEFAULT_USER and _DEFAULT_USER_RULES.issuperset(rules)

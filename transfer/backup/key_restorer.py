@@ -1,0 +1,306 @@
+"""Restores keys: splits RDB files into keys and sends each to the current owner of its slot."""
+
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
+from contextlib import ExitStack
+from typing import Literal
+
+import attrs
+
+from pycluster.client import Cluster, ResponseError
+from pycluster.client.errors import NoAckError, OutOfMemoryError
+from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.request import Request
+from pycluster.client.slots import key_slot
+from pycluster.cluster.slots import SLOT_COUNT
+from pycluster.runtime import clock
+from pycluster.transfer.backup.dump_file import Record
+from pycluster.transfer.backup.manifest import DataSet, Part
+from pycluster.transfer.backup.reader import Backup
+from pycluster.transfer.backup.sources import ALL_SLOTS
+from pycluster.transfer.copying import TARGET_FULL_MESSAGE
+from pycluster.transfer.endpoints import Endpoint, connected
+from pycluster.transfer.errors import TargetError, TargetFullError
+from pycluster.transfer.legacy_encodings import LegacyReencoder
+from pycluster.transfer.payloads import lower_rdb_version
+
+BATCH_KEYS_MAX = 1_000
+BATCH_BYTES_MAX = 4 * 1024 * 1024
+CONCURRENCY_MAX = 4
+TIMEOUT_S = 60.0
+PROGRESS_INTERVAL_S = 0.25
+REJECTIONS_MAX = 10
+"""The maximum number of rejected keys to record per RDB file."""
+_UNKNOWN_VALUE = ("ERR DUMP payload version or checksum are wrong", "ERR Bad data format")
+"""RESTORE's errors for a value type that the server is too old to know. They only affect that key."""
+
+ExistingKeyPolicy = Literal["kept", "replaced"]
+"""How to treat keys that already exist in the target."""
+
+
+@attrs.define
+class RestoreCounts:
+    """Key counts by outcome. In a dry run, by expected outcome.
+
+    Attributes:
+        restored: written to the target.
+        replaced: restored keys that overwrote an existing key. Only counted in a dry run.
+        already_present: already existed and were left unchanged.
+        expired: skipped because they had expired.
+        unmatched: skipped because they match no pattern.
+        rejected: rejected because the target does not support their value.
+        unconfirmed: sent, but neither acknowledged nor rejected.
+    """
+
+    restored: int = 0
+    replaced: int = 0
+    already_present: int = 0
+    expired: int = 0
+    unmatched: int = 0
+    rejected: int = 0
+    unconfirmed: int = 0
+
+    def __add__(self, other: "RestoreCounts") -> "RestoreCounts":
+        return RestoreCounts(*(a + b for a, b in zip(attrs.astuple(self), attrs.astuple(other), strict=True)))
+
+    @property
+    def done(self) -> int:
+        """The total number of keys processed."""
+        return self.restored + self.already_present + self.expired + self.unmatched + self.rejected
+
+
+@attrs.frozen(kw_only=True)
+class RestoreOptions:
+    """Which keys to restore, and how.
+
+    Attributes:
+        matches: a predicate that selects keys, or None for all keys.
+        existing: how to treat keys that already exist.
+        dry_run: count without changing anything.
+    """
+
+    matches: Callable[[bytes], object] | None = None
+    existing: ExistingKeyPolicy = "kept"
+    dry_run: bool = False
+
+
+class KeyRestorer:
+    """Restores the keys of a backup. Blocking.
+
+    Args:
+        backup: a verified backup.
+        options: which keys to restore, and how.
+        on_progress: called with the number of keys processed.
+    """
+
+    def __init__(self, backup: Backup, options: RestoreOptions, on_progress: Callable[[int], None]) -> None:
+        self._backup = backup
+        self._options = options
+        self._on_progress = on_progress
+        self._workers: list[_PartWorker] = []
+        self._retry_workers: list[_PartWorker] = []
+        self._cancelled = threading.Event()
+
+    @property
+    def counts(self) -> RestoreCounts:
+        """The key counts so far. Also valid after an error."""
+        return sum((worker.counts for worker in self._workers), RestoreCounts())
+
+    @property
+    def rejections(self) -> list[str]:
+        """The first keys whose values the target rejected, each with the error."""
+        return [rejection for worker in self._workers for rejection in worker.rejections]
+
+    @property
+    def repeated(self) -> int:
+        """The number of keys that were restored again after the target lost them."""
+        return sum(worker.counts.restored for worker in self._retry_workers)
+
+    def restore(self, data: DataSet, endpoint: Endpoint, *, lost_slots: int = 0) -> None:
+        """Restore a data set's keys into `endpoint`. If the bitmap `lost_slots` is set, restore only those slots
+        again.
+
+        Raises:
+            TargetError: the target rejected a key. Earlier keys remain restored.
+            BackupError: an RDB file cannot be read.
+            ClusterError: the target is not responding.
+        """
+        # Use a new event: a failure of an earlier data set may have set the old one.
+        self._cancelled = threading.Event()
+        owner_keys: set[bytes] = set()
+        for are_supplements in (False, True):
+            workers = [
+                _PartWorker(
+                    self._backup, part, lost_slots, owner_keys, endpoint, self._options, self._cancelled
+                )
+                for part in data.parts
+                if part.is_supplement == are_supplements
+            ]
+            (self._retry_workers if lost_slots else self._workers).extend(workers)
+            self._run(workers)
+
+    def _run(self, workers: Sequence["_PartWorker"]) -> None:
+        with ThreadPoolExecutor(CONCURRENCY_MAX) as pool:
+            futures = [pool.submit(worker.run) for worker in workers]
+            try:
+                running = set(futures)
+                while running:
+                    done, running = wait(running, PROGRESS_INTERVAL_S, FIRST_EXCEPTION)
+                    self._on_progress(self.counts.done)
+                    for future in done:
+                        future.result()
+            except BaseException:
+                self._cancelled.set()
+                pool.shutdown(cancel_futures=True)
+                raise
+
+
+@attrs.define
+class _PartWorker:
+    """Restores one RDB file in a worker thread."""
+
+    _backup: Backup
+    _part: Part
+    _lost_slots: int
+    _owner_keys: set[bytes]
+    """The keys of migrating slots that were found in the owners' snapshots. Shared by all workers."""
+    _endpoint: Endpoint
+    _options: RestoreOptions
+    _cancelled: threading.Event
+    counts: RestoreCounts = attrs.field(factory=RestoreCounts)
+    rejections: list[str] = attrs.field(factory=list)
+    """The first rejected keys, each with the error."""
+    _clients: ExitStack = attrs.field(factory=ExitStack, init=False)
+    _reencoder: LegacyReencoder | None = attrs.field(default=None, init=False)
+
+    def run(self) -> None:
+        with ExitStack() as clients:
+            self._clients = clients
+            database, client = -1, None
+            for batch in self._batches():
+                if self._cancelled.is_set():
+                    return
+                if client is None or batch[0][0] != database:
+                    database = batch[0][0]
+                    client = clients.enter_context(
+                        connected("target", self._endpoint, database=database, timeout_s=TIMEOUT_S)
+                    )
+                self._send(client, batch)
+
+    def _batches(self) -> Iterator[list[Record]]:
+        """Yield the selected keys in batches. Each batch belongs to a single database."""
+        batch: list[Record] = []
+        size_bytes = 0
+        for record in self._records():
+            is_full = len(batch) >= BATCH_KEYS_MAX or size_bytes >= BATCH_BYTES_MAX
+            if batch and (is_full or record[0] != batch[0][0]):
+                yield batch
+                batch, size_bytes = [], 0
+            batch.append(record)
+            size_bytes += len(record[3])
+        if batch:
+            yield batch
+
+    def _records(self) -> Iterator[Record]:
+        matches, now_ms = self._options.matches, clock.unix_ms()
+        slots = _slots_of(self._part, self._lost_slots)
+        open_slots = self._part.migrating_slots
+        for record in self._backup.records(self._part):
+            _database, key, expiry_ms, _value = record
+            if matches is not None and not matches(key):
+                self.counts.unmatched += 1
+                continue
+            if slots is not None:
+                if (slot := key_slot(key)) not in slots:
+                    # The key was migrating to or from another shard. Another RDB file covers its slot.
+                    continue
+                if slot in open_slots:
+                    self._owner_keys.add(key)
+                elif self._part.is_supplement and key in self._owner_keys:
+                    continue
+            if expiry_ms is not None and expiry_ms <= now_ms:
+                self.counts.expired += 1
+                continue
+            yield record
+
+    def _send(self, client: Cluster[bytes], batch: Sequence[Record]) -> None:
+        replies = self._execute_batch(client, batch)
+        if rejected := [index for index, reply in enumerate(replies) if _is_unknown_value(reply)]:
+            # An older server may accept the same value in an older encoding.
+            if self._reencoder is None:
+                self._reencoder = self._clients.enter_context(LegacyReencoder())
+            values = self._reencoder.reencode([batch[index][3] for index in rejected])
+            retry_batch = [(*batch[index][:3], value) for index, value in zip(rejected, values, strict=True)]
+            for index, reply in zip(rejected, self._execute_batch(client, retry_batch), strict=True):
+                replies[index] = reply
+        errors = [
+            error
+            for record, reply in zip(batch, replies, strict=True)
+            if (error := self._count(record[1], reply)) is not None
+        ]
+        if errors:
+            raise errors[0]
+
+    def _execute_batch(self, client: Cluster[bytes], batch: Sequence[Record]) -> list[object]:
+        """Send a batch and return the target's reply for each key."""
+        pipeline = client.pipeline(raise_on_error=False)
+        flags = (b"ABSTTL", b"REPLACE") if self._options.existing == "replaced" else (b"ABSTTL",)
+        for _database, key, expiry_ms, value in batch:
+            if self._options.dry_run:
+                pipeline.run(Request((b"EXISTS", key), key, Access.READ))
+            else:
+                # Safe to retry: a second RESTORE finds the key written by the first, and keeps or replaces
+                # it.
+                args = (b"RESTORE", key, b"%d" % (expiry_ms or 0), lower_rdb_version(value), *flags)
+                pipeline.run(Request(args, key, Access.IDEMPOTENT))
+        # If the entire pipeline fails, its keys remain counted as unconfirmed.
+        self.counts.unconfirmed += len(batch)
+        replies = list(pipeline.execute())
+        self.counts.unconfirmed -= sum(not _is_outcome_unknown(reply) for reply in replies)
+        return replies
+
+    def _count(self, key: bytes, reply: object) -> Exception | None:
+        """Count the outcome for one key. Return the exception that should abort the restore, if any."""
+        if isinstance(reply, ResponseError) and reply.code == "BUSYKEY":
+            self.counts.already_present += 1
+        elif isinstance(reply, OutOfMemoryError):
+            return TargetFullError(TARGET_FULL_MESSAGE)
+        elif _is_unknown_value(reply):
+            self.counts.rejected += 1
+            if self.counts.rejected <= REJECTIONS_MAX:
+                self.rejections.append(f"{key!r:.100} ({reply})")
+        elif isinstance(reply, NoAckError):
+            return TargetError(f"the target's replicas are not acknowledging writes ({reply})")
+        elif isinstance(reply, ResponseError):
+            return TargetError(f"the target rejected key {key!r:.100}: {reply}")
+        elif isinstance(reply, Exception):
+            return reply
+        elif reply == 1 and self._options.existing == "kept":
+            self.counts.already_present += 1
+        else:
+            self.counts.restored += 1
+            self.counts.replaced += reply == 1
+        return None
+
+
+def _is_outcome_unknown(reply: object) -> bool:
+    if isinstance(reply, NoAckError):
+        return reply.maybe_executed
+    return isinstance(reply, Exception) and not isinstance(reply, ResponseError)
+
+
+def _is_unknown_value(reply: object) -> bool:
+    return isinstance(reply, ResponseError) and reply.message in _UNKNOWN_VALUE
+
+
+def _slots_of(part: Part, lost_slots: int) -> frozenset[int] | None:
+    """Return the slots to restore from `part`, limited to `lost_slots` if that is set. None means all
+    slots.
+    """
+    covered = part.covered_slots
+    if lost_slots in (0, ALL_SLOTS):
+        return covered
+    return frozenset(
+        slot for slot in range(SLOT_COUNT) if lost_slots >> slot & 1 and (covered is None or slot in covered)
+    )

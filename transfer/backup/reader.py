@@ -1,0 +1,259 @@
+"""Opens a backup: a folder, a zip archive or an RDB file. A stream is spooled to disk first."""
+
+import hashlib
+import os
+import stat
+import tempfile
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO, BinaryIO, Protocol
+
+from pycluster.transfer.backup.archive import ARCHIVE_ERRORS, Archive
+from pycluster.transfer.backup.dump_file import DumpFile, Record
+from pycluster.transfer.backup.manifest import (
+    MANIFEST_BYTES_MAX,
+    MANIFEST_NAME,
+    BackupError,
+    DataSet,
+    Manifest,
+    Part,
+)
+from pycluster.transfer.backup.writer import SUMS_NAME
+
+CHUNK_BYTES = 1024 * 1024
+SPOOL_FOLDER_DEFAULT = "/var/tmp"
+"""The default spool directory, since ``/tmp`` may be a tmpfs. ``TMPDIR`` overrides it."""
+_HEAD_BYTES = 16
+_DUMP_NAME = "the RDB file"
+_DATABASES_MAX = 65_536
+_EOF_MARK_BYTES = 40
+"""`redis-cli --rdb -` leaves the EOF marker of a diskless transfer after the RDB data."""
+_COMPRESSORS = {
+    b"\x1f\x8b": "gzip",
+    b"\x28\xb5\x2f\xfd": "zstd",
+    b"\xfd7zXZ": "xz",
+    b"BZh": "bzip2",
+    b"\x04\x22\x4d\x18": "lz4",
+}
+"""Compression programs by magic number."""
+
+
+class BackupFiles(Protocol):
+    """Read access to the files of a backup."""
+
+    def open(self, name: str) -> IO[bytes]:
+        """Open a file. Raises KeyError or OSError if it does not exist."""
+
+
+class _Folder:
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def open(self, name: str) -> IO[bytes]:
+        path = self._path / name
+        # Reading a pipe or a device might never finish.
+        if not stat.S_ISREG(path.stat().st_mode):
+            raise BackupError(f"{name} is not a regular file")
+        return path.open("rb", buffering=0)
+
+
+class Backup:
+    """An opened backup. Call `check` to verify its files.
+
+    Attributes:
+        manifest: The parsed ``backup.json``.
+        warnings: Messages about content that cannot be restored, possibly repeated.
+    """
+
+    def __init__(self, files: BackupFiles) -> None:
+        """Load the manifest. Raises BackupError if this version cannot read it."""
+        self._files = files
+        self.warnings: list[str] = []
+        self.manifest = self._load_manifest()
+
+    def _load_manifest(self) -> Manifest:
+        return Manifest.from_bytes(self._read(MANIFEST_NAME))
+
+    def check(self, on_progress: Callable[[int], None] = lambda _done_bytes: None) -> None:
+        """Verify the checksums of all files, passing the bytes read so far to ``on_progress``. Raises
+        BackupError.
+        """
+        sums = _parse_sums(self._read(SUMS_NAME))
+        file_names = {MANIFEST_NAME, *(part.file for data in self.manifest.data for part in data.parts)}
+        if missing := file_names - sums.keys():
+            raise BackupError(f"{SUMS_NAME} has no entry for {min(missing)}")
+        done_bytes = 0
+        for name in sorted(file_names):
+            digest = hashlib.sha256()
+            for chunk in self.chunks(name):
+                digest.update(chunk)
+                done_bytes += len(chunk)
+                on_progress(done_bytes)
+            if digest.hexdigest() != sums[name]:
+                raise BackupError(f"checksum mismatch in {name}: the file is truncated or was modified")
+
+    def records(self, part: Part) -> Iterator[Record]:
+        """Yield the keys of `part`, and add what was skipped to `warnings`; raises `BackupError`."""
+        dump = DumpFile(part.file, self.chunks(part.file))
+        yield from dump
+        self.warnings.extend(dump.warnings)
+
+    def chunks(self, name: str) -> Iterator[bytes]:
+        """Yield a file's contents in chunks. Raises BackupError."""
+        try:
+            with self._files.open(name) as file:
+                while chunk := file.read(CHUNK_BYTES):
+                    yield chunk
+        except (KeyError, FileNotFoundError) as exc:
+            raise BackupError(f"{name} is missing") from exc
+        except (OSError, EOFError, *ARCHIVE_ERRORS) as exc:
+            raise BackupError(f"{name} cannot be read: {exc}") from exc
+
+    def _read(self, name: str) -> bytes:
+        """Read the manifest or the checksum file into memory. Raises `BackupError`."""
+        text = bytearray()
+        for chunk in self.chunks(name):
+            text += chunk
+            if len(text) > MANIFEST_BYTES_MAX:
+                raise BackupError(f"{name} is larger than {MANIFEST_BYTES_MAX >> 20} MiB")
+        return bytes(text)
+
+
+class _SingleFile:
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+
+    def open(self, name: str) -> IO[bytes]:
+        self._file.seek(0)
+        return open(self._file.fileno(), "rb", buffering=0, closefd=False)
+
+
+class _BareDump(Backup):
+    """An RDB file without a manifest. Opening it reads and validates the complete file."""
+
+    def _load_manifest(self) -> Manifest:
+        dump = DumpFile(_DUMP_NAME, self.chunks(_DUMP_NAME), with_functions=True)
+        keys, size_bytes, databases = 0, 0, set[int]()
+        for database, key, _expiry_ms, value in dump:
+            keys += 1
+            size_bytes += len(key) + len(value)
+            databases.add(database)
+            if len(databases) > _DATABASES_MAX:
+                raise BackupError(f"it has keys in more than {_DATABASES_MAX} databases")
+        if dump.trailing_bytes not in (0, _EOF_MARK_BYTES):
+            raise BackupError(
+                "it has data after the snapshot, like an append-only file: load it into a server "
+                "and run `import` from that server"
+            )
+        self.warnings += dump.warnings
+        part = Part(
+            file=_DUMP_NAME,
+            keys=keys,
+            databases=tuple(sorted(databases)),
+            memory_bytes=size_bytes,
+            size_bytes=size_bytes,
+        )
+        data = DataSet(parts=(part,), functions=dump.functions)
+        return Manifest(release="", unix_ms=0, source=_DUMP_NAME, data=(data,))
+
+    def check(self, on_progress: Callable[[int], None] = lambda _done_bytes: None) -> None:
+        """Do nothing: the RDB file's own checksum was verified when it was opened."""
+
+
+@contextmanager
+def open_backup(location: str, stream: BinaryIO) -> Iterator[Backup]:
+    """Open the backup in a folder or file, or read it from ``stream`` if the path is ``-``.
+
+    Raises:
+        BackupError: it is not a backup, or the stream cannot be spooled.
+        OSError: it cannot be read.
+    """
+    path = Path(location)
+    if location == "-":
+        folder = os.environ.get("TMPDIR") or SPOOL_FOLDER_DEFAULT
+        with _open_spool_file(folder) as file:
+            while chunk := stream.read(CHUNK_BYTES):
+                _spool(chunk, file, folder)
+            with _open_file(file) as backup:
+                yield backup
+    elif path.is_dir():
+        if not (path / MANIFEST_NAME).exists():
+            raise BackupError(f"the folder contains no {MANIFEST_NAME}")
+        yield Backup(_Folder(path))
+    else:
+        with path.open("rb", buffering=0) as given, _open_file(given) as backup:
+            yield backup
+
+
+def unexpired_fraction(backup: Backup, data: DataSet, unix_ms: float) -> float:
+    """Return the fraction of `data`, by size, that has not expired at `unix_ms`; raises `BackupError`."""
+    alive_bytes = total_bytes = 0
+    for part in data.parts:
+        for _database, key, expiry_ms, value in backup.records(part):
+            total_bytes += len(key) + len(value)
+            if expiry_ms is None or expiry_ms > unix_ms:
+                alive_bytes += len(key) + len(value)
+    return alive_bytes / max(total_bytes, 1)
+
+
+def _open_spool_file(folder: str) -> IO[bytes]:
+    """Create an unnamed temporary file in `folder`. Raises BackupError."""
+    try:
+        return tempfile.TemporaryFile(dir=folder, buffering=0)
+    except OSError as exc:
+        raise _spool_error(folder, exc) from exc
+
+
+def _spool(chunk: bytes, file: IO[bytes], folder: str) -> None:
+    try:
+        view = memoryview(chunk)
+        while view:
+            view = view[file.write(view) :]
+    except OSError as exc:
+        raise _spool_error(folder, exc) from exc
+
+
+def _spool_error(folder: str, exc: OSError) -> BackupError:
+    return BackupError(
+        f"cannot spool the stream to {folder}: {exc.strerror}; set TMPDIR to another directory"
+    )
+
+
+@contextmanager
+def _open_file(file: IO[bytes]) -> Iterator[Backup]:
+    """Open the RDB file or zip archive in an unbuffered, seekable file."""
+    file.seek(0)
+    head = file.read(_HEAD_BYTES)
+    if head.startswith((b"REDIS", b"VALKEY")):
+        yield _BareDump(_SingleFile(file))
+        return
+    try:
+        archive = Archive(file)
+    except ARCHIVE_ERRORS as exc:
+        raise BackupError(_diagnose_format(head)) from exc
+    with archive:
+        yield Backup(archive)
+
+
+def _diagnose_format(head: bytes) -> str:
+    """Explain why a file that starts with `head` is not a valid backup."""
+    if not head:
+        return "it is empty"
+    if b"PK\x03\x04".startswith(head[:4]):
+        return "the archive is truncated"
+    if head.startswith(b'{\n  "format"'):
+        return f"it is only a {MANIFEST_NAME}: pass the folder that contains it"
+    for magic, program in _COMPRESSORS.items():
+        if head.startswith(magic):
+            return (
+                f"it is compressed with {program}: decompress it first (`{program} -dc | pycluster "
+                "restore -`)"
+            )
+    return "it is not a backup: expected a folder, a zip archive or an RDB file"
+
+
+def _parse_sums(text: bytes) -> Mapping[str, str]:
+    """Parse a SHA256SUMS file into digests by file name."""
+    lines = (line.split("  ", maxsplit=1) for line in text.decode("utf-8", "replace").splitlines())
+    return {name: digest for digest, name in (line for line in lines if len(line) == 2)}

@@ -1,0 +1,123 @@
+"""Selects the settings that a backup stores, and those that a restore must apply to the target. No I/O."""
+
+from collections.abc import Iterable, Mapping
+
+import attrs
+
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.provisioning.settings_validation import PER_HOST_PREFIXES
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.settings.settings import SECRETS, STOP_WRITES
+from pycluster.transfer.backup.manifest import DataSet, Manifest
+
+_HOST_SPECIFIC_PREFIXES = (*PER_HOST_PREFIXES, "slave-announce-", "unixsocket", "socket-")
+_HOST_SPECIFIC_SUFFIXES = frozenset(
+    {"aclfile", "appenddirname", "appendfilename", "dir", "file", "logfile", "pidfile", "port"}
+)
+_POLICY = "maxmemory-policy"
+
+
+@attrs.frozen(kw_only=True)
+class Settings:
+    """Settings to apply with ``up``: those for all nodes, the ``--cache`` size, and those of each plain port.
+
+    ``restored_ports`` receive the backup's data, so the backup's eviction policy applies to them too.
+    ``pinned`` are settings that already have the right value, but that `up` would change as a side effect
+    unless they are passed explicitly.
+    """
+
+    shared: Mapping[str, str] = attrs.field(factory=dict)
+    cache: str | None = None
+    by_port: Mapping[int, Mapping[str, str]] = attrs.field(factory=dict)
+    restored_ports: tuple[int, ...] = ()
+    pinned: Mapping[str, str] = attrs.field(factory=dict)
+
+    @property
+    def names(self) -> list[str]:
+        """The names of all settings to apply, for display."""
+        port_settings = [
+            f"{name} of port {port}" for port, settings in self.by_port.items() for name in settings
+        ]
+        return [*self.shared, *(["cache"] if self.cache else []), *port_settings]
+
+    def options(self) -> UpOptions:
+        """Return the ``up`` options that apply these settings."""
+        return UpOptions(
+            settings={**self.pinned, **self.shared}, cache=self.cache, port_settings=self.by_port
+        )
+
+
+def portable_settings(config: ClusterConfig) -> dict[str, str]:
+    """Return the settings that were set explicitly, by `up` or `config set`, and are neither secret nor
+    host-specific.
+    """
+    defaulted = {*config.defaulted} - config.common.keys()
+    if "save" in config.common:
+        # Configuring `save` implies the setting for failed saves, so it no longer counts as a default.
+        defaulted.discard(STOP_WRITES)
+    return {
+        name: value
+        for name, value in config.settings.items()
+        if name not in defaulted and name not in SECRETS and not _is_host_specific(name)
+    }
+
+
+def _is_host_specific(name: str) -> bool:
+    """Return whether a setting refers to one host's files, addresses or certificates."""
+    return name.startswith(_HOST_SPECIFIC_PREFIXES) or name.rpartition("-")[2] in _HOST_SPECIFIC_SUFFIXES
+
+
+def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable[DataSet]) -> Settings:
+    """Return the backup's settings that are missing or different in the cluster. ``data`` is what will be
+    restored.
+    """
+    by_port = {
+        each.plain_port: _differing(each.settings, config.port_settings.get(each.plain_port, {}))
+        for each in data
+        if each.plain_port
+    }
+    shared = _differing(manifest.settings, config.settings)
+    # A backup has both if `config set maxmemory` overrode `--cache`.
+    restores_cache = manifest.cache not in ("", config.cache) and "maxmemory" not in manifest.settings
+    side_effects = {STOP_WRITES: "save" in shared, _POLICY: restores_cache}
+    return Settings(
+        shared=shared,
+        cache=manifest.cache if restores_cache else None,
+        by_port={port: settings for port, settings in by_port.items() if settings},
+        restored_ports=tuple(by_port),
+        pinned={
+            name: value
+            for name, value in manifest.settings.items()
+            if side_effects.get(name) and name not in shared
+        },
+    )
+
+
+def describe_changes(config: ClusterConfig, settings: Settings) -> list[str]:
+    """Describe each setting that would change, including side effects, one line each."""
+    options = settings.options()
+    before, after = (
+        _settings_by_display_name(config),
+        _settings_by_display_name(options.with_memory(config).with_settings(options.settings)),
+    )
+    # Cluster-wide settings override this host's settings, and would be changed too.
+    after |= settings.shared
+    return [
+        f"{name} would be {after.get(name) or 'none'}"
+        + (f", currently {before[name] or 'none'}" if name in before else "")
+        for name in after | before
+        if before.get(name) != after.get(name)
+    ]
+
+
+def _settings_by_display_name(config: ClusterConfig) -> dict[str, str]:
+    ports = config.port_settings.items()
+    port_settings = {
+        f"{name} of port {port}": value for port, settings in ports for name, value in settings.items()
+    }
+    public = {name: value for name, value in config.settings.items() if name not in SECRETS}
+    return {**public, "cache": config.cache, **port_settings}
+
+
+def _differing(wanted: Mapping[str, str], current: Mapping[str, str]) -> dict[str, str]:
+    return {name: value for name, value in wanted.items() if current.get(name) != value}

@@ -1,0 +1,311 @@
+"""Takes a backup: snapshots of all shards, concurrently for a folder and sequentially for a stream."""
+
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
+from functools import partial
+from typing import Any, TypeVar
+
+import attrs
+
+from pycluster.client import Address, Cluster, ClusterError
+from pycluster.client.errors import NoPermissionError
+from pycluster.runtime import clock
+from pycluster.transfer.backup.coverage import MigratingSlots, Snapshot, covered_slots, open_slots
+from pycluster.transfer.backup.manifest import BackupError, DataSet, Part
+from pycluster.transfer.backup.snapshot_link import SnapshotLink
+from pycluster.transfer.backup.sources import (
+    ALL_SLOTS,
+    BackupSource,
+    fetch_functions,
+    info,
+    keys_by_database,
+    keys_by_slot,
+    up_to_date_nodes,
+)
+from pycluster.transfer.backup.writer import BackupWriter
+from pycluster.transfer.errors import SourceError, StaleError
+from pycluster.transfer.freshness import Position, Verifier, verify
+from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, Peer, slots_text
+
+T = TypeVar("T")
+
+CONCURRENCY_MAX = 4
+"""The maximum number of concurrent snapshots. During a snapshot, a server retains the old values of modified
+keys.
+"""
+ROUNDS_MAX = 20
+ROUND_PAUSE_S = 0.5
+"""The delay before retrying failed or migrated slots, long enough for a new primary to take over."""
+NO_PROGRESS_MS_MAX = 30_000
+"""The backup fails once rounds without progress have taken this long in total. Timeouts make such rounds
+slow.
+"""
+PROGRESS_INTERVAL_S = 0.25
+KEEPALIVE_INTERVAL_MS = 10_000
+
+
+class Snapshotter:
+    """Takes snapshots and writes them to a backup.
+
+    Args:
+        writer: the backup's destination.
+        on_progress: called with the bytes copied and the estimated total.
+    """
+
+    def __init__(self, writer: BackupWriter, on_progress: Callable[[int, int], None]) -> None:
+        self._writer = writer
+        self._on_progress = on_progress
+        self._links: list[SnapshotLink] = []
+        self._names: set[str] = set()
+        self._last_error: SourceError | None = None
+        self._expected_bytes = 0
+
+    @property
+    def copied_bytes(self) -> int:
+        """The bytes received so far, across all snapshots."""
+        return sum(link.received_bytes for link in self._links)
+
+    def take(self, client: Cluster[bytes], plain_port: int = 0) -> DataSet:
+        """Back up a cluster or a standalone server. Blocking.
+
+        Raises:
+            SourceError: some of the data could not be copied.
+            BackupError: a snapshot failed partway through a stream, which cannot be rewound.
+            OSError: the backup cannot be written.
+            ClusterError: no node responds.
+        """
+        has_slots = info(client, client.primaries[0], "cluster").get("cluster_enabled") == "1"
+        verify(client.options, lambda verifier: verifier.check_quorum(client.primaries[0]))
+        missing, parts, no_progress_ms = ALL_SLOTS, list[Part](), 0
+        for attempt in range(ROUNDS_MAX):
+            started_ms, copied_bytes = clock.monotonic_ms(), self.copied_bytes
+            if attempt:
+                time.sleep(ROUND_PAUSE_S)
+            self._last_error = None
+            origin = BackupSource(client, Verifier(client.options), plain_port, has_slots)
+            new_parts, slots = self._round(origin, missing)
+            parts += new_parts
+            missing &= ~slots
+            if not missing:
+                return DataSet(plain_port=plain_port, parts=tuple(parts), functions=fetch_functions(client))
+            if self.copied_bytes == copied_bytes:
+                no_progress_ms += clock.monotonic_ms() - started_ms
+            if no_progress_ms > NO_PROGRESS_MS_MAX:
+                break
+        raise self._last_error or SourceError(f"slots {slots_text(missing)} have no owner, or keep migrating")
+
+    def _round(self, origin: BackupSource, missing: int) -> tuple[list[Part], int]:
+        """Try once to copy the `missing` slots. Return the files written and the slots that they fully
+        cover.
+        """
+        owners = self._try(origin.owners) or {}
+        jobs = [
+            partial(self._copy_owned, origin, owner, slots & missing)
+            for owner, slots in owners.items()
+            if slots & missing
+        ]
+        snapshots = self._copy_all(jobs)
+        # Snapshot the importing nodes last: a key missing from the owner's snapshot has arrived there by now.
+        migrations = [migration for snapshot in snapshots for migration in snapshot.migrations]
+        supplements = self._copy_all(
+            [partial(self._copy_supplement, origin, migration) for migration in migrations]
+        )
+        completed = sum(snapshot.slots for snapshot in supplements)
+        parts, copied = list[Part](), 0
+        for snapshot in snapshots:
+            shared = completed & sum(migration.slots for migration in snapshot.migrations)
+            parts.append(
+                snapshot.manifest_part(snapshot.slots | shared, shared) if origin.has_slots else snapshot.part
+            )
+            copied |= snapshot.slots | shared
+        parts += [
+            attrs.evolve(snapshot.manifest_part(snapshot.slots), is_supplement=True)
+            for snapshot in supplements
+        ]
+        return parts, copied
+
+    def _copy_all(self, jobs: Sequence[Callable[[], Snapshot]]) -> list[Snapshot]:
+        """Run the jobs and return the snapshots of those that succeed."""
+        pool = ThreadPoolExecutor(1 if self._writer.is_sequential else CONCURRENCY_MAX)
+        futures = [pool.submit(self._try, job) for job in jobs]
+        try:
+            self._watch(futures)
+            return [snapshot for future in futures if (snapshot := future.result()) is not None]
+        finally:
+            for link in self._links:
+                link.abort()
+            # Do not wait for a thread that may be blocked writing to an unread stream.
+            pool.shutdown(wait=not self._writer.is_sequential, cancel_futures=True)
+
+    def _watch(self, futures: Iterable[Future[Any]]) -> None:
+        """Report progress and send keepalives until all jobs are done or one fails fatally."""
+        last_keepalive_ms = clock.monotonic_ms()
+        while True:
+            done, running = wait(futures, PROGRESS_INTERVAL_S, FIRST_EXCEPTION)
+            self._on_progress(self.copied_bytes, self._expected_bytes)
+            if not running or any(future.exception() for future in done):
+                return
+            if clock.monotonic_ms() - last_keepalive_ms > KEEPALIVE_INTERVAL_MS:
+                last_keepalive_ms = clock.monotonic_ms()
+                for link in self._links:
+                    link.keep_alive()
+
+    def _try(self, job: Callable[[], T]) -> T | None:
+        """Run a job. On a retryable error, record the error and return None."""
+        try:
+            return job()
+        except NoPermissionError:
+            raise
+        except (SourceError, ClusterError) as exc:
+            self._last_error = SourceError(str(exc))
+            return None
+
+    def _copy_owned(self, origin: BackupSource, primary: Address, slots: int) -> Snapshot:
+        """Snapshot `slots` from the shard that owns them. Raises SourceError or ClusterError."""
+        before = origin.state_before(primary)
+        migrations = [
+            migration
+            for peer, migrating in before.ownership.migrating.items()
+            if migrating & slots and (migration := self._inspect_migration(origin, peer, migrating & slots))
+        ]
+        stable = slots & before.ownership.stable_slots
+        for peer, strays in origin.stray_slots(primary, before.ownership, stable).items():
+            self._last_error = _open_slots_error(
+                strays, peer, "that node is importing them, but their owner is not migrating them"
+            )
+            stable &= ~strays
+        moved_error = SourceError(
+            f"slots {slots_text(slots)} of {primary} keep migrating: try again when the migration has "
+            "finished"
+        )
+        if not (stable or migrations):
+            raise (self._last_error or moved_error) if slots & before.ownership.slots else moved_error
+        with self._start_snapshot(origin, primary) as link:
+            # Count keys before checking slot ownership, so that the counts of all covered slots are complete.
+            slot_key_counts = keys_by_slot(origin.client, primary, slots) if origin.has_slots else {}
+            after = origin.state_after(primary)
+            # Slots that left before the snapshot started may be missing from it. The next round copies them
+            # from their new owner.
+            covered, still_open = stable & covered_slots(before, after), open_slots(before, after)
+            migrations = [
+                attrs.evolve(migration, slots=both)
+                for migration in migrations
+                if (both := migration.slots & still_open.get(migration.peer, 0))
+            ]
+            if not (wanted := covered | sum(migration.slots for migration in migrations)):
+                raise moved_error
+            return attrs.evolve(
+                self._write(origin, link, wanted, slot_key_counts), slots=covered, migrations=migrations
+            )
+
+    def _inspect_migration(self, origin: BackupSource, peer: Peer, slots: int) -> MigratingSlots | None:
+        """Read the counters of the node that is importing `slots`, or record the error and return None."""
+        try:
+            if peer.address is not None:
+                return MigratingSlots(slots, peer, peer.address, origin.migration_counters(peer.address))
+            self._last_error = _open_slots_error(slots, peer, "its address is unknown")
+        except ClusterError as exc:
+            self._last_error = _open_slots_error(slots, peer, str(exc))
+        return None
+
+    def _copy_supplement(self, origin: BackupSource, migration: MigratingSlots) -> Snapshot:
+        """Snapshot the importing node, for the keys that have already left the owner. Raises SourceError."""
+        try:
+            with self._start_snapshot(origin, migration.address) as link:
+                slot_key_counts = keys_by_slot(origin.client, migration.address, migration.slots)
+                after = origin.state_after(migration.address)
+                if not after.counters.sent_no_keys_since(migration.counters):
+                    raise SourceError("keys are also being migrated away from that node")
+                if not (slots := migration.slots & (after.ownership.importing | after.ownership.slots)):
+                    raise SourceError("that node is not importing them")
+                if slots != migration.slots:
+                    self._last_error = _open_slots_error(
+                        migration.slots & ~slots, migration.peer, "that node is not importing them"
+                    )
+                return self._write(origin, link, slots, slot_key_counts, suffix="-arrived")
+        except (SourceError, ClusterError) as exc:
+            raise _open_slots_error(migration.slots, migration.peer, str(exc)) from exc
+
+    def _write(
+        self,
+        origin: BackupSource,
+        link: SnapshotLink,
+        slots: int,
+        slot_key_counts: Mapping[int, int],
+        suffix: str = "",
+    ) -> Snapshot:
+        """Write a started snapshot to the file for `slots`. Raises SourceError or ClusterError."""
+        unix_ms = clock.unix_ms()
+        fields = info(origin.client, link.address, "memory", "keyspace")
+        databases = keys_by_database(fields)
+        memory_bytes = int(fields.get("used_memory_dataset", 0))
+        self._expected_bytes += memory_bytes
+        stem = origin.file_stem(slots) + suffix
+        while stem in self._names:
+            # An earlier round wrote a file with this name, but did not cover all of its slots.
+            stem += "-again"
+        name = f"{stem}.rdb"
+        try:
+            with self._writer.file(name) as file:
+                link.copy_to(file.write)
+        except SourceError as exc:
+            if self._writer.is_sequential:
+                raise BackupError(
+                    f"{exc}; a stream cannot be rewound, so the backup must be run again"
+                ) from exc
+            raise
+        self._names.add(stem)
+        part = Part(
+            file=name,
+            # In a cluster, database 0 is counted later, per slot.
+            keys=sum(count for database, count in databases.items() if database or not origin.has_slots),
+            databases=tuple(databases),
+            memory_bytes=memory_bytes,
+            size_bytes=file.bytes_count,
+            unix_ms=unix_ms,
+        )
+        return Snapshot(
+            part=part, slot_key_counts=slot_key_counts, keys_total=sum(databases.values()), slots=slots
+        )
+
+    def _start_snapshot(self, origin: BackupSource, source: Address) -> SnapshotLink:
+        """Start a snapshot that is verified to be current. Raises `SourceError` or `ClusterError`.
+
+        `source` is a primary, unless the user specified a replica of a standalone server.
+        """
+        primary = source if origin.has_slots else origin.verifier.primary_of(source)
+        current = origin.verifier.check_primary(primary)
+        error: SourceError = StaleError(source, f"it lags behind its primary {primary}")
+        for address in up_to_date_nodes(origin.client, source, current):
+            try:
+                return self._open_link(origin, address, primary, current)
+            except SourceError as exc:
+                # A replica may have lost its primary, or be busy: try the next node.
+                error = exc
+        raise error
+
+    def _open_link(
+        self, origin: BackupSource, address: Address, primary: Address, current: Position
+    ) -> SnapshotLink:
+        """Start a snapshot at `address` that includes the position `current` of `primary`."""
+        link = SnapshotLink(address, origin.client.options)
+        self._links.append(link)
+        try:
+            link.begin()
+            # A primary starts a new replication history when its first replica connects.
+            is_new_history = address == primary and link.position.replication_id != current.replication_id
+            if not (is_new_history or link.position.includes(current)):
+                raise StaleError(address, "its snapshot is older than the start of the backup")
+            origin.verifier.check_copied_position(primary, link.position)
+        except BaseException:
+            link.close()
+            raise
+        return link
+
+
+def _open_slots_error(slots: int, peer: Peer, reason: str) -> SourceError:
+    return SourceError(
+        f"slots {slots_text(slots)} are open, and their keys on {peer} cannot be copied ({reason}): "
+        f"{OPEN_SLOTS_HINT}"
+    )

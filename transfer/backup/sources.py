@@ -1,0 +1,240 @@
+"""Queries the source of a backup for slot owners, up-to-date replicas, functions, users and settings."""
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+import attrs
+
+from pycluster.client import Address, Cluster, ClusterError, ResponseError
+from pycluster.client.address import UNKNOWN_HOST
+from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.request import Operation, Part, Request, Topology
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, from_bitset, to_bitset
+from pycluster.runtime import clock
+from pycluster.supervisor.report.node_replies import info_fields
+from pycluster.transfer.backup.coverage import MigrationCounters, PrimaryState
+from pycluster.transfer.errors import SourceError
+from pycluster.transfer.freshness import Position, Verifier, online_replicas
+from pycluster.transfer.slot_ownership import Peer, SlotOwnership
+
+REPLICA_WAIT_MS = 1_000
+"""How long to wait for a replica to catch up to its primary's position."""
+POLL_INTERVAL_S = 0.01
+KEYS_COMPARED_MAX = 1_000
+"""If a node has imported more keys of a slot than this, they are not compared with the owner's and count as
+stray.
+"""
+ALL_SLOTS = (1 << SLOT_COUNT) - 1
+"""The bitmap of all slots. Also used for a server without slots."""
+SETTINGS = (
+    "maxmemory",
+    "maxmemory-policy",
+    "appendonly",
+    "appendfsync",
+    "save",
+    "notify-keyspace-events",
+)
+"""The settings to back up from a server given by URL, which has no cluster directory."""
+
+
+@attrs.frozen
+class BackupSource:
+    """The cluster or standalone server being backed up, and its plain port if it has one.
+
+    A standalone server is treated as the owner of all slots. Methods raise ClusterError or SourceError.
+    """
+
+    client: Cluster[bytes]
+    verifier: Verifier
+    plain_port: int = 0
+    has_slots: bool = False
+
+    def owners(self) -> dict[Address, int]:
+        """Return each primary's slot bitmap, as reported by a node that is in contact with a quorum."""
+        self.verifier.check_quorum(self.client.primaries[0])
+        return slot_owners(self.client) if self.has_slots else {self.client.primaries[0]: ALL_SLOTS}
+
+    def state_before(self, primary: Address) -> PrimaryState:
+        """Observe a primary before a snapshot. Counters are read first, so no later migration is missed."""
+        migration_counters = self.migration_counters(primary)
+        return PrimaryState(self._ownership(primary), migration_counters)
+
+    def state_after(self, primary: Address) -> PrimaryState:
+        """Observe a primary after a snapshot has started. Counters are read last, so no earlier migration is
+        missed.
+        """
+        return PrimaryState(self._ownership(primary), self.migration_counters(primary))
+
+    def migration_counters(self, primary: Address) -> MigrationCounters:
+        """Return a primary's counts of keys migrated out and in."""
+        if not self.has_slots:
+            return MigrationCounters()
+        return MigrationCounters.from_info(info(self.client, primary, "commandstats", "server"))
+
+    def stray_slots(self, owner: Address, ownership: SlotOwnership, slots: int) -> dict[Peer, int]:
+        """Find slots that `owner` is not migrating, but for which an importing node has keys that the owner
+        lacks.
+
+        The owner does not know about such a node, so all primaries are queried. Returns slot bitmaps by node.
+        """
+        found: dict[Peer, int] = {}
+        for peer in ownership.primaries if slots else ():
+            if peer.address is None:
+                continue
+            try:
+                importing = slots & self._ownership(peer.address).importing
+            except ClusterError:
+                # Skip an unreachable node: there is no sign that it has keys of these slots, and it may be
+                # empty.
+                continue
+            for slot, count in (
+                keys_by_slot(self.client, peer.address, importing).items() if importing else ()
+            ):
+                if count > KEYS_COMPARED_MAX or (count and self._lacks_keys(owner, peer.address, slot)):
+                    found[peer] = found.get(peer, 0) | 1 << slot
+        return found
+
+    def file_stem(self, slots: int) -> str:
+        """Return the RDB file name for these slots, without its extension."""
+        if not self.has_slots:
+            return f"port-{self.plain_port}" if self.plain_port else "server"
+        ranges = from_bitset(slots)
+        return f"slots-{ranges[0].start}-{ranges[-1].end}"
+
+    def _lacks_keys(self, owner: Address, other: Address, slot: int) -> bool:
+        keys = self.client.execute("CLUSTER", "GETKEYSINSLOT", slot, KEYS_COMPARED_MAX, node=other)
+        return bool(keys) and int(self.client.execute("EXISTS", *keys, node=owner)) < len(keys)
+
+    def _ownership(self, primary: Address) -> SlotOwnership:
+        """Query the primary itself: it is the first to know that it lost a slot, and only it reports its open
+        slots.
+        """
+        if not self.has_slots:
+            return SlotOwnership(slots=ALL_SLOTS)
+        return SlotOwnership.parse(self.client.execute("CLUSTER", "NODES", node=primary), primary)
+
+
+def info(client: Cluster[bytes], node: Address, *sections: str) -> Mapping[str, str]:
+    """Return the fields of a node's INFO. Raises ClusterError."""
+    # Servers before Redis 7 accept only one section per call.
+    texts: list[bytes] = [client.execute("INFO", section, node=node) for section in sections]
+    return info_fields(b"".join(texts).decode("utf-8", "replace"))
+
+
+def slot_owners(client: Cluster[bytes]) -> dict[Address, int]:
+    """Return each primary's slot bitmap, from one node's CLUSTER SLOTS. Raises ClusterError."""
+    node = client.primaries[0]
+    owners: dict[Address, int] = {}
+    for start, end, (host, port, *_), *_replicas in client.execute("CLUSTER", "SLOTS", node=node):
+        name = (host or b"").decode()
+        address = Address(node.host if name in ("", UNKNOWN_HOST) else name, port)
+        owners[address] = owners.get(address, 0) | to_bitset([SlotRange(start, end)])
+    return owners
+
+
+def up_to_date_nodes(client: Cluster[bytes], source: Address, position: Position) -> Iterator[Address]:
+    """Yield nodes that have reached `position`. Raises `ClusterError`.
+
+    One replica of `source` comes first, to keep the load off the primary, then `source` itself.
+    """
+    fields = info(client, source, "replication")
+    deadline_ms = clock.monotonic_ms() + REPLICA_WAIT_MS
+    for _offset, address in sorted(online_replicas(fields, source), reverse=True):
+        try:
+            has_reached = _wait_for(client, address, position, deadline_ms)
+        except ClusterError:
+            # The replica may be unreachable from here, or down.
+            continue
+        if has_reached:
+            yield address
+            break
+    deadline_ms = clock.monotonic_ms() + REPLICA_WAIT_MS
+    if fields.get("role") == "master" or _wait_for(client, source, position, deadline_ms):
+        yield source
+
+
+def _wait_for(client: Cluster[bytes], replica: Address, position: Position, deadline_ms: int) -> bool:
+    """Wait until a replica has reached `position`; returns False if the deadline passes first."""
+    while True:
+        fields = info(client, replica, "replication")
+        if fields.get("master_link_status") == "up" and Position.from_info(fields).includes(position):
+            return True
+        if clock.monotonic_ms() > deadline_ms:
+            return False
+        time.sleep(POLL_INTERVAL_S)
+
+
+def keys_by_database(fields: Mapping[str, str]) -> dict[int, int]:
+    """Return the key count of each non-empty database, from INFO keyspace."""
+    return {
+        int(name[2:]): int(text.partition(",")[0].removeprefix("keys="))
+        for name, text in fields.items()
+        if name.startswith("db") and name[2:].isdecimal()
+    }
+
+
+@attrs.frozen(eq=False)
+class _CountKeysInSlots(Operation[list[int]]):
+    """Counts a node's keys in each of the given slots."""
+
+    node: Address
+    slots: Sequence[int]
+
+    def parts(self, topology: Topology) -> list[Part]:
+        return [
+            Part(Request(("CLUSTER", "COUNTKEYSINSLOT", slot), None, Access.READ), self.node)
+            for slot in self.slots
+        ]
+
+    def merge(self, parts: Sequence[Part], replies: Sequence[Any]) -> list[int]:
+        return list(map(int, replies))
+
+
+def keys_by_slot(client: Cluster[bytes], primary: Address, slots: int) -> dict[int, int]:
+    """Return a primary's key count for each slot in the bitmap `slots`. Raises ClusterError."""
+    slot_numbers = [slot for slot in range(SLOT_COUNT) if slots >> slot & 1]
+    return dict(zip(slot_numbers, client.run(_CountKeysInSlots(primary, slot_numbers)), strict=True))
+
+
+def fetch_functions(client: Cluster[bytes]) -> dict[str, str]:
+    """Return the code of each function library by name. Raises SourceError or ClusterError."""
+    try:
+        libraries = client.execute("FUNCTION", "LIST", "WITHCODE", node=client.primaries[0])
+    except ResponseError as exc:
+        if "unknown command" in exc.message.lower():
+            # Servers before Redis 7 have no functions.
+            return {}
+        raise SourceError(f"cannot list function libraries: {exc}") from exc
+    found = (_as_dict(library) for library in libraries)
+    return {_text(each[b"library_name"]): _text(each[b"library_code"]) for each in found}
+
+
+def fetch_users(client: Cluster[bytes]) -> tuple[str, ...]:
+    """Return the ACL LIST line of each user. Raises SourceError or ClusterError."""
+    try:
+        return tuple(map(_text, client.execute("ACL", "LIST", node=client.primaries[0])))
+    except ResponseError as exc:
+        raise SourceError(f"cannot list users: {exc}") from exc
+
+
+def fetch_settings(client: Cluster[bytes]) -> dict[str, str]:
+    """Return those of `SETTINGS` that the server exposes. Raises ClusterError."""
+    settings: dict[str, str] = {}
+    for name in SETTINGS:
+        try:
+            reply = client.execute("CONFIG", "GET", name, node=client.primaries[0])
+        except ResponseError:
+            # Managed services may disable CONFIG GET.
+            continue
+        settings |= {_text(key): _text(value) for key, value in _as_dict(reply).items()}
+    return settings
+
+
+def _as_dict(reply: Any) -> dict[bytes, Any]:
+    """Convert a map reply, which older servers send as a flat list, to a dict."""
+    return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
+
+
+def _text(value: bytes) -> str:
+    return value.decode("utf-8", "surrogateescape")

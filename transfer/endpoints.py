@@ -1,0 +1,164 @@
+"""Resolves the source or target of an import, backup or restore from a URL or a cluster directory."""
+
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pycluster.runtime import clock
+from pycluster.supervisor.directory.opening import open_cluster
+
+if TYPE_CHECKING:
+    from pycluster.client import Cluster
+    from pycluster.supervisor.directory.layout import ClusterDirectory
+
+TLS_URL_EXAMPLE = "rediss://HOST:PORT?ssl_ca_certs=FILE"
+
+Endpoint = tuple[list[tuple[str, int]], dict[str, Any]]
+"""Seed addresses and client settings."""
+
+
+def endpoint_from_url(text: str, password: str | None) -> Endpoint:
+    """Parse a URL or HOST:PORT into an endpoint. `password` is used if the URL contains none.
+
+    Raises:
+        UsageError: the URL has no host, or selects a database.
+    """
+    from pycluster.client.errors import UsageError
+    from pycluster.client.url import parse_url
+
+    parsed = parse_url(text if "://" in text else f"redis://{text}")
+    settings: dict[str, Any] = {
+        name: value
+        for name, value in parsed.settings.items()
+        if name in ("username", "password") or name.startswith("ssl")
+    }
+    if settings.get("password") is None and password is not None:
+        settings["password"] = password
+    if parsed.settings.get("database"):
+        raise UsageError(
+            "the URL must not select a database: all databases of a server are copied, and a cluster "
+            "has only one"
+        )
+    return list(parsed.seeds), settings
+
+
+def endpoint_name(endpoint: Endpoint) -> str:
+    """Return a URL for messages and manifests: the scheme and addresses, without credentials or settings."""
+    from pycluster.client import Address
+
+    seeds, settings = endpoint
+    addresses = ",".join(str(Address(*seed)) for seed in seeds)
+    return f"{'rediss' if settings.get('ssl') else 'redis'}://{addresses}"
+
+
+def cluster_endpoint(path: Path) -> Endpoint:
+    """Return the endpoint of the sharded nodes in a cluster directory. Raises InputError if it has no
+    cluster.
+    """
+    _directory, config = open_cluster(path)
+    from pycluster.supervisor.connections.probe import Target, client_options
+
+    targets = [Target.from_bind(config.host, plan.port) for plan in config.sharded_nodes]
+    return [(target.host, target.port) for target in targets], client_options(config)
+
+
+def endpoints_by_port(path: Path) -> dict[int, Endpoint]:
+    """Return the endpoints in a cluster directory by plain port. Port 0 is the sharded keyspace, if it has
+    local nodes.
+    """
+    from pycluster.supervisor.connections.probe import Target
+
+    directory, config = open_cluster(path)
+    seeds, settings = cluster_endpoint(path)
+    endpoints: dict[int, Endpoint] = {0: (seeds, settings)} if seeds else {}
+    for port in config.plain_ports:
+        # A memcached-only port does not speak RESP, so connect to the primary's own port.
+        is_memcached = port in config.memcached_only_ports
+        target = Target.from_bind(
+            *(_primary_address(directory, port) if is_memcached else (config.host, port))
+        )
+        endpoints[port] = ([(target.host, target.port)], settings)
+    return endpoints
+
+
+def all_endpoints(path: Path) -> dict[int, Endpoint]:
+    """Like `endpoints_by_port`, but including the shards that have no node on this host.
+
+    Raises:
+        StaleError: this host has no lease, so its cluster map may lack shards.
+    """
+    from pycluster.supervisor.connections.probe import Target, client_options
+    from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
+
+    directory, config = open_cluster(path)
+    if not has_other_hosts(directory):
+        return endpoints_by_port(path)
+    _wait_for_lease(directory)
+    endpoints = endpoints_by_port(path)
+    ports = {
+        shard.plain_port for shard in load_cluster_map(directory).shards if shard.plain_port or shard.slots
+    }
+    for port in ports - endpoints.keys():
+        target = Target.from_bind(*_primary_address(directory, port))
+        endpoints[port] = ([(target.host, target.port)], client_options(config))
+    return dict(sorted(endpoints.items()))
+
+
+def _wait_for_lease(directory: "ClusterDirectory") -> None:
+    from pycluster.supervisor.diagnostics.hosts import lease_problem
+    from pycluster.transfer.errors import StaleError
+    from pycluster.transfer.freshness import RETRY_S, WAIT_TIMEOUT_MS
+
+    deadline_ms = clock.monotonic_ms() + WAIT_TIMEOUT_MS
+    while reason := lease_problem(directory):
+        if clock.monotonic_ms() >= deadline_ms:
+            raise StaleError("this host", f"it has no lease. {reason}")
+        time.sleep(RETRY_S)
+
+
+def _primary_address(directory: "ClusterDirectory", plain_port: int) -> tuple[str, int]:
+    """Return the host and node port of the primary of the shard behind `plain_port`."""
+    from pycluster.cluster.view import WILDCARD_HOSTS
+    from pycluster.supervisor.directory.bus_state import load_cluster_map
+
+    cluster_map = load_cluster_map(directory)
+    shard = next(shard for shard in cluster_map.shards if shard.plain_port == plain_port)
+    member = cluster_map.members_by_id[shard.primary_id]
+    host = cluster_map.hosts_by_id[member.host_id].bus_host if member.host in WILDCARD_HOSTS else member.host
+    return host, member.port
+
+
+def unreachable_message(side: str, error: Any, settings: dict[str, Any]) -> str:
+    """Build the message for a failure to connect to any seed. ``error`` is the NoNodeReachableError."""
+    from pycluster.client.errors import AuthenticationError
+
+    if any(isinstance(cause, AuthenticationError) for _address, cause in error.causes):
+        detail = "wrong username or password" if "password" in settings else "a password is required"
+        return f"authentication to the {side} failed: {detail}; the URL format is redis://[USER:PASSWORD@]HOST:PORT"
+    reasons = "; ".join(str(cause) for _address, cause in error.causes)
+    if "CERTIFICATE_VERIFY_FAILED" in reasons and "ssl_ca_certs" not in settings:
+        reasons += f"; pass the CA certificate with {TLS_URL_EXAMPLE} (after `up --tls`, it is tls/ca.crt)"
+    return f"the {side} cannot be reached: {reasons}"
+
+
+@contextmanager
+def connected(side: str, endpoint: Endpoint, **extra_settings: Any) -> Iterator["Cluster[bytes]"]:
+    """Connect a blocking client to an endpoint. ``extra_settings`` holds additional client settings.
+
+    Raises:
+        TransferError: no seed accepted the connection. The message names ``side``.
+    """
+    from pycluster.client import Cluster
+    from pycluster.client.errors import NoNodeReachableError
+    from pycluster.transfer.errors import TransferError
+
+    ((host, port), *others), settings = endpoint
+    # Use `closing`: the client's own context manager would connect before the error can be translated.
+    with closing(Cluster(host, port, seeds=others, **{**settings, **extra_settings})) as client:
+        try:
+            client.connect()
+        except NoNodeReachableError as exc:
+            raise TransferError(unreachable_message(side, exc, settings)) from exc
+        yield client

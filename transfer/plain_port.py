@@ -1,0 +1,203 @@
+"""``pycluster import --plain-port``: imports a standalone server, with all its databases, into a plain port.
+
+The port's primary becomes a replica of the source, so no commands need translating. It is promoted again once
+it has caught up.
+"""
+
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+
+import attrs
+import hiredis
+
+from pycluster.client import Address, ClusterError
+from pycluster.client.options import ClientOptions
+from pycluster.runtime.member_login import INTERNAL_USER
+from pycluster.supervisor.connections.probe import Target, execute
+from pycluster.supervisor.report.node_replies import info_fields
+from pycluster.transfer.errors import SourceError, TargetError, TransferError, VerificationError
+from pycluster.transfer.freshness import Position, Verifier, verify
+
+POLL_INTERVAL_S = 0.05
+TIMEOUT_S = 5.0
+LINK_DOWN_TIMEOUT_S = 30.0
+"""The import fails if the replication link stays down for this long."""
+
+
+@attrs.frozen(kw_only=True)
+class Server:
+    """A server's address and credentials. ``login`` holds the AUTH arguments, if any.
+
+    A pycluster node is authenticated with the cluster's ``secret`` instead.
+    """
+
+    host: str
+    port: int
+    login: tuple[str, ...] = attrs.field(default=(), repr=False)
+    secret: str = attrs.field(default="", repr=False)
+
+    def call(self, *commands: tuple[str, ...]) -> list[object]:
+        """Send commands and return their replies. Raises TransferError on an error reply or a connection
+        failure.
+        """
+        login = [("AUTH", *self.login)] if self.login else []
+        try:
+            target = Target(self.host, self.port, secret=self.secret)
+            replies = execute(target, [*login, *commands], timeout_s=TIMEOUT_S)
+        except OSError as exc:
+            raise TransferError(f"{self.host}:{self.port} is not responding: {exc}") from exc
+        for reply in replies:
+            if isinstance(reply, hiredis.ReplyError):
+                raise TransferError(f"{self.host}:{self.port}: {reply}")
+        return replies[len(login) :]
+
+    def verify(self, check: Callable[[Verifier, Address], object]) -> None:
+        """Run a freshness check on this server; raises `TransferError`."""
+        user, password = (INTERNAL_USER, self.secret) if self.secret else (None, None, *self.login)[-2:]
+        options = ClientOptions(username=user, password=password)
+        try:
+            verify(options, lambda verifier: check(verifier, Address(self.host, self.port)))
+        except ClusterError as exc:
+            raise TransferError(f"{self.host}:{self.port} is not responding: {exc}") from exc
+
+    def info(self) -> dict[str, str]:
+        """Return the fields of INFO."""
+        [text] = self.call(("INFO",))
+        return info_fields(str(text))
+
+
+@attrs.frozen(kw_only=True)
+class PlainPlan:
+    """The import options. See :class:`pycluster.transfer.run.ImportPlan`."""
+
+    replace: bool
+    cut_over: bool
+    pause_ms: int
+    follow: Callable[[], None] | None = None
+    """Blocks until the user stops following. None without ``--follow``."""
+
+
+def import_into_plain_port(
+    source: Server, target: Server, plan: PlainPlan, report: Callable[[str], None]
+) -> dict[int, int]:
+    """Import all data, and return the key count of each database.
+
+    Raises:
+        TransferError: the import is not possible or failed. The source is unchanged.
+    """
+    primary_node = _preflight(source, target, replace=plan.replace)
+    with _replicating(source, primary_node):
+        _wait_for_sync(primary_node, report)
+        if plan.follow is not None:
+            report("the cluster is replicating from the source; press Ctrl-C to cut over")
+            plan.follow()
+        report(f"pausing writes on the source for at most {plan.pause_ms / 1_000:g} s")
+        pause_end_s = time.monotonic() + plan.pause_ms / 1_000
+        source.call(("CLIENT", "PAUSE", str(plan.pause_ms), "WRITE"))
+        is_verified = False
+        try:
+            keys = _verify_caught_up(source, primary_node, plan.pause_ms)
+            copied = Position.from_info(primary_node.info())
+            source.verify(lambda verifier, address: verifier.check_copied_position(address, copied))
+            primary_node.call(("REPLICAOF", "NO", "ONE"))
+            primary_node.verify(Verifier.check_primary)
+            if time.monotonic() >= pause_end_s:
+                raise VerificationError(
+                    "verification took longer than the write pause: try again with a longer --pause"
+                )
+            is_verified = True
+        finally:
+            if not (plan.cut_over and is_verified):
+                source.call(("CLIENT", "UNPAUSE"))
+    return keys
+
+
+def _preflight(source: Server, target: Server, *, replace: bool) -> Server:
+    """Run the preflight checks. Return the plain port's primary, addressed by its own node port."""
+    source_info, target_info = source.info(), target.info()
+    if source_info.get("cluster_enabled") == "1":
+        raise SourceError("the source is a cluster: omit --plain-port to import it into the cluster's slots")
+    if source_info.get("role") == "slave":
+        primary = f"{source_info.get('master_host')}:{source_info.get('master_port')}"
+        raise SourceError(f"the source is a replica: import from its primary, {primary}")
+    if source_info.get("run_id") == target_info.get("run_id"):
+        raise TargetError("source and target are the same server")
+    if (keys := sum(_keys_by_database(target_info).values())) and not replace:
+        raise TargetError(
+            f"port {target.port} already has data (keys: {keys}): use --replace to replace it with "
+            "the source's data"
+        )
+    source.verify(Verifier.check_primary)
+    primary_node = attrs.evolve(target, port=int(target_info["tcp_port"]))
+    primary_node.verify(Verifier.check_quorum)
+    return primary_node
+
+
+@contextmanager
+def _replicating(source: Server, primary_node: Server) -> Iterator[None]:
+    """Make `primary_node` replicate from the source inside this block, and always promote it again on exit."""
+    names = ("primaryuser", "primaryauth")
+    before = [_setting(primary_node, name) for name in names]
+    login = ("", *source.login)[-2:] if source.login else ("", "")
+    primary_node.call(*_config_set_commands(zip(names, login, strict=True)))
+    try:
+        primary_node.call(("REPLICAOF", source.host, str(source.port)))
+        yield
+    finally:
+        primary_node.call(("REPLICAOF", "NO", "ONE"), *_config_set_commands(zip(names, before, strict=True)))
+
+
+def _config_set_commands(settings: Iterable[tuple[str, str]]) -> list[tuple[str, ...]]:
+    return [("CONFIG", "SET", name, value) for name, value in settings]
+
+
+def _setting(server: Server, name: str) -> str:
+    [reply] = server.call(("CONFIG", "GET", name))
+    return str(reply[1]) if isinstance(reply, list) and len(reply) > 1 else ""
+
+
+def _wait_for_sync(primary_node: Server, report: Callable[[str], None]) -> None:
+    """Wait until the full sync is complete and the replication link is up."""
+    lost_s, reported = time.monotonic(), False
+    while (state := primary_node.info()).get("master_link_status") != "up":
+        if state.get("role") != "slave":
+            raise TargetError("the plain port failed over to another node: run the import again")
+        if state.get("master_sync_in_progress") == "1":
+            lost_s = time.monotonic()
+            if not reported:
+                report("copying all data")
+                reported = True
+        elif time.monotonic() - lost_s > LINK_DOWN_TIMEOUT_S:
+            raise SourceError(f"cannot replicate from the source: see the log of node {primary_node.port}")
+        time.sleep(POLL_INTERVAL_S)
+
+
+def _verify_caught_up(source: Server, primary_node: Server, pause_ms: int) -> dict[int, int]:
+    """Wait until `primary_node` has caught up with the source, then compare the key counts."""
+    deadline_s = time.monotonic() + pause_ms / 1_000
+    while time.monotonic() < deadline_s:
+        source_info, target_info = source.info(), primary_node.info()
+        if target_info.get("master_link_status") != "up":
+            raise VerificationError(
+                "the replication link to the source was lost during the write pause: try again"
+            )
+        if int(target_info["slave_repl_offset"]) >= int(source_info["master_repl_offset"]):
+            if _keys_by_database(source_info) != _keys_by_database(target_info):
+                raise VerificationError(
+                    f"key counts by database differ: the source has {_keys_by_database(source_info)}, the cluster has "
+                    f"{_keys_by_database(target_info)}"
+                )
+            return _keys_by_database(target_info)
+        time.sleep(POLL_INTERVAL_S)
+    raise VerificationError(
+        "the cluster did not catch up during the write pause: try again with a longer --pause"
+    )
+
+
+def _keys_by_database(info: dict[str, str]) -> dict[int, int]:
+    return {
+        int(name[2:]): int(text.partition(",")[0].removeprefix("keys="))
+        for name, text in info.items()
+        if name.startswith("db") and name[2:].isdecimal()
+    }

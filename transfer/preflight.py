@@ -1,0 +1,139 @@
+"""Preflight checks of the source and the target before an import."""
+
+from collections.abc import Mapping, Sequence
+
+import attrs
+import trio
+
+from pycluster.client import Address, AsyncCluster, ClusterError
+from pycluster.runtime.text import split_lines
+from pycluster.transfer.errors import SourceError, TargetError
+from pycluster.transfer.freshness import verify_primaries
+from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, SlotOwnership, slots_text
+from pycluster.transfer.translation.translate import nonzero_database_message
+
+
+@attrs.frozen(kw_only=True)
+class PreflightResult:
+    """The preflight result: the source's primaries, both sides' key counts, and the target's eviction
+    count.
+    """
+
+    primaries: tuple[Address, ...]
+    has_slots: bool
+    source_keys: int
+    target_keys: int
+    target_evicted: int
+
+
+async def run_preflight(
+    source: AsyncCluster[bytes], target: AsyncCluster[bytes], *, replace: bool
+) -> PreflightResult:
+    """Check that the import is possible, and record the initial state of both sides.
+
+    Args:
+        source: A client for the source.
+        target: A client for the target.
+        replace: Whether the target may already have data.
+
+    Raises:
+        SourceError: the source's data cannot be stored in a cluster, or the source is not a current primary.
+        TargetError: the target already has data, or is the source itself.
+    """
+    primaries = source.primaries
+    run_ids: set[str | None] = set()
+    has_slots = False
+    for primary in primaries:
+        fields = await info(source, primary)
+        if fields.get("role") == "slave":
+            upstream = f"{fields.get('master_host')}:{fields.get('master_port')}"
+            raise SourceError(f"{primary} is a replica: import from its primary, {upstream}")
+        for name in fields:
+            if name.startswith("db") and name[2:].isdigit() and name != "db0":
+                raise SourceError(nonzero_database_message(int(name[2:])))
+        run_ids.add(fields.get("run_id"))
+        has_slots = fields.get("cluster_enabled") == "1"
+    await trio.to_thread.run_sync(verify_primaries, source.options, primaries, abandon_on_cancel=True)
+    if has_slots:
+        await check_all_primaries_replicated(source, primaries)
+    source_keys = await count_keys(source)
+    try:
+        target_ids = {(await info(target, node)).get("run_id") for node in target.primaries}
+        target_evicted = await _count_evicted(target)
+        target_keys = await count_keys(target)
+    except ClusterError as exc:
+        raise TargetError(f"cannot query the cluster: {exc}") from exc
+    if run_ids & target_ids:
+        raise TargetError("source and target are the same servers")
+    if target_keys and not replace:
+        raise TargetError(
+            f"the cluster already has data (keys: {target_keys}): use --replace to import anyway "
+            "and overwrite keys with the same name"
+        )
+    return PreflightResult(
+        primaries=primaries,
+        has_slots=has_slots,
+        source_keys=source_keys,
+        target_keys=target_keys,
+        target_evicted=target_evicted,
+    )
+
+
+async def check_all_primaries_replicated(source: AsyncCluster[bytes], primaries: Sequence[Address]) -> None:
+    """Check that no node other than `primaries` holds keys of the source. Raises SourceError or
+    ClusterError.
+    """
+    ownerships = [
+        SlotOwnership.parse(await source.execute("CLUSTER", "NODES", node=each), each) for each in primaries
+    ]
+    replicated_ids = {ownership.node_id for ownership in ownerships}
+    owned = 0
+    for ownership in ownerships:
+        owned |= ownership.slots
+    for ownership in ownerships:
+        for peer, slots in ownership.migrating.items():
+            if peer.node_id not in replicated_ids:
+                raise SourceError(
+                    f"keys of slots {slots_text(slots)} are migrating to {peer}, which is not being "
+                    f"imported because it had no slots: {OPEN_SLOTS_HINT}; then run the import again"
+                )
+        for peer, slots in ownership.peer_slots.items():
+            if peer.node_id not in replicated_ids and slots & ~owned:
+                raise SourceError(
+                    f"slots {slots_text(slots & ~owned)} have moved to {peer}, which is not being "
+                    "imported: run the import again"
+                )
+
+
+async def check_evictions(target: AsyncCluster[bytes], preflight: PreflightResult) -> None:
+    """Raise TargetError if the target has evicted keys since the preflight check."""
+    try:
+        evicted = await _count_evicted(target) - preflight.target_evicted
+    except ClusterError as exc:
+        raise TargetError(f"the cluster is not responding: {exc}") from exc
+    if evicted > 0:
+        raise TargetError(
+            f"the cluster is out of memory: it evicted keys during the import ({evicted}); raise "
+            "its maxmemory"
+        )
+
+
+async def _count_evicted(target: AsyncCluster[bytes]) -> int:
+    return sum([int((await info(target, node, "stats")).get("evicted_keys", 0)) for node in target.primaries])
+
+
+async def info(cluster: AsyncCluster[bytes], node: Address, section: str = "default") -> Mapping[str, str]:
+    """Return the fields of one section of a node's INFO. Raises ClusterError."""
+    reply: bytes | str = await cluster.execute("INFO", section, node=node)
+    text = reply.decode("utf-8", "replace") if isinstance(reply, bytes) else reply
+    lines = (line.partition(":") for line in split_lines(text))
+    return {name: value for name, colon, value in lines if colon}
+
+
+async def count_keys(cluster: AsyncCluster[bytes]) -> int:
+    """Return the total key count of all primaries. Raises ClusterError."""
+    replies = await cluster.execute_all("DBSIZE")
+    for reply in replies.values():
+        if isinstance(reply, Exception):
+            raise reply
+    return sum(replies.values())
