@@ -1,4 +1,4 @@
-# Default values for the chart. See docs/kubernetes.md for examples.
+# Default values for the chart. See docs/guides/kubernetes.md for examples.
 # Values that also exist in Valkey's chart have the same meaning.
 
 image:

@@ -1,4 +1,4 @@
-"""Generate the table in docs/settings.md from the engine's settings. Implements ``scripts/settings``."""
+"""Generate the table in docs/reference/settings.md from the engine's settings. Implements ``scripts/settings``."""
 
 import sys
 from pathlib import Path
@@ -9,7 +9,7 @@ from pycluster.node._engine import settings
 if TYPE_CHECKING:
     from pycluster.node._engine import SettingFacts
 
-PAGE: Final = Path(__file__).parents[2] / "docs" / "settings.md"
+PAGE: Final = Path(__file__).parents[2] / "docs/reference/settings.md"
 HEAD: Final = "| setting | default | unit | values | changes |\n|---|---|---|---|---|\n"
 LIVE, AT_START = "while serving", "at the start"
 

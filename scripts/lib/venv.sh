@@ -5,7 +5,7 @@
 #   ensure_venv dev       the same, with the test dependencies
 #   ensure_any_engine     accept an outdated engine; for commands that do not run it
 #
-# Set PYCLUSTER_BUILD=quick for a faster development build of the engine: see docs/contributing.md.
+# Set PYCLUSTER_BUILD=quick for a faster development build of the engine: see docs/internals/contributing.md.
 #
 # A stamp file in .venv records the name, size and mtime of every build input. While it matches, the only overhead at
 # startup is one `find`. New or changed Python files need no build.

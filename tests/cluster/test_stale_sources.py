@@ -194,7 +194,7 @@ def test_restore_reports_writes_that_were_not_confirmed(cluster: LocalCluster, t
 
 
 def test_backup_needs_only_the_documented_permissions(cluster: LocalCluster, tmp_path: Path) -> None:
-    [rules] = re.findall(r"^\+ping .*", (CHECKOUT / "docs/backup.md").read_text(), re.MULTILINE)
+    [rules] = re.findall(r"^\+ping .*", (CHECKOUT / "docs/guides/backup.md").read_text(), re.MULTILINE)
     source = f"redis://backup:secret@127.0.0.1:{cluster.address[1]}"
     for name, taken_away, status in (("allowed", [], 0), ("denied", ["-cluster|countkeysinslot"], 1)):
         for node in cluster.status().nodes:

@@ -1,4 +1,4 @@
-"""How two replies to one command are compared; the rules are the table in docs/compatibility.md."""
+"""How two replies to one command are compared; the rules are the table in docs/reference/compatibility.md."""
 
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -26,7 +26,7 @@ _REDIS_8_FIELDS = frozenset(
 _OWN_POLICIES = re.compile(rb"(?<=, noeviction), volatile-lrm, .*")
 """Behind Valkey's own in the error that names them all."""
 
-COMPATIBILITY_PAGE = Path(__file__).parents[2] / "docs" / "compatibility.md"
+COMPATIBILITY_PAGE = Path(__file__).parents[2] / "docs/reference/compatibility.md"
 
 
 def exact(ours: Frame, theirs: Frame) -> bool:
@@ -141,7 +141,7 @@ def comparison_named(name: str) -> Comparison:
         "times": but_times,
     }
     if name not in named:
-        raise ValueError(f"docs/compatibility.md names an unknown comparison: {name!r}")
+        raise ValueError(f"docs/reference/compatibility.md names an unknown comparison: {name!r}")
     return named[name]
 
 

@@ -35,7 +35,7 @@ def subject(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture(scope="session")
 def pair(subject: Server, oracle: Server) -> Pair:
-    """Both, with the rules of docs/compatibility.md."""
+    """Both, with the rules of docs/reference/compatibility.md."""
     return Pair(subject, oracle, load_rules())
 
 

@@ -1,4 +1,4 @@
-"""The table of differences in docs/compatibility.md is true: both servers answer as it says."""
+"""The table of differences in docs/reference/compatibility.md is true: both servers answer as it says."""
 
 import pytest
 from differential.compare import Difference, load_differences

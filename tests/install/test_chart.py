@@ -87,7 +87,7 @@ def test_a_maxmemory_below_the_limit_is_accepted(limit: str) -> None:
 
 
 def test_the_policies_of_the_schema_are_those_of_the_engine() -> None:
-    settings = (ROOT / "docs" / "settings.md").read_text().splitlines()
+    settings = (ROOT / "docs/reference/settings.md").read_text().splitlines()
     row = next(line for line in settings if line.startswith("| `maxmemory-policy` |"))
     schema = yaml.safe_load((CHART / "values.schema.json").read_text())
     assert set(schema["properties"]["maxmemoryPolicy"]["enum"]) == set(row.split("|")[4].strip().split(", "))

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from support.type_checkers import CHECKERS, CHECKOUT, check_types
 
-DOCUMENTS = [CHECKOUT / "README.md", *sorted((CHECKOUT / "docs").glob("*.md"))]
+DOCUMENTS = [CHECKOUT / "README.md", *sorted((CHECKOUT / "docs").rglob("*.md"))]
 PRELUDES = {
     # Its examples go on from the first one.
     "client.md": "from pycluster.client import Cluster\ncluster = Cluster()\n",

@@ -5,7 +5,14 @@ from pathlib import Path
 from support.programs import installed
 from support.shell_blocks import CHECKOUT, type_in, typed_lines
 
-PAGES = ("operations.md", "commands.md", "access.md", "reliability.md", "import.md", "backup.md")
+PAGES = (
+    "guides/operations.md",
+    "reference/commands.md",
+    "guides/access.md",
+    "concepts/reliability.md",
+    "guides/import.md",
+    "guides/backup.md",
+)
 
 
 def test_the_commands_of_the_manual_work_as_they_are_typed(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-# Prometheus alerting rules (`rule_files`). docs/monitoring.md explains each alert and how to resolve it.
+# Prometheus alerting rules (`rule_files`). docs/guides/monitoring.md explains each alert and how to resolve it.
 groups:
   - name: pycluster
     rules:

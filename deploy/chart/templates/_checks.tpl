@@ -44,7 +44,7 @@
     {{- fail "tls: a release that has certificates keeps them, because pods without TLS could not communicate with the others: leave tls.enabled=true" -}}
   {{- end -}}
   {{- if and $.Values.tls.enabled (not $had) (not (regexMatch "(?mi)^\\s*tls-required\\s+no\\s*$" $.Values.extraConfig)) -}}
-    {{- fail "tls: running pods without TLS could not communicate with the upgraded ones. It takes three upgrades to enable TLS, the first with extraConfig=\"tls-cluster no\\ntls-required no\" (docs/kubernetes.md)" -}}
+    {{- fail "tls: running pods without TLS could not communicate with the upgraded ones. It takes three upgrades to enable TLS, the first with extraConfig=\"tls-cluster no\\ntls-required no\" (docs/guides/kubernetes.md)" -}}
   {{- end -}}
   {{- $size := (index .spec.volumeClaimTemplates 0).spec.resources.requests.storage -}}
   {{- /* The API server stores a canonical form: 1.5Gi as 1536Mi, and 1.1Gi in thousandths of a byte. */ -}}

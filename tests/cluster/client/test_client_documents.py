@@ -1,4 +1,4 @@
-"""The examples in docs/client.md run, and do what their comments say."""
+"""The examples in docs/guides/client.md run, and do what their comments say."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from support.type_checkers import CHECKOUT
 
 from pycluster.client import Cluster, ResponseError
 
-DOCUMENT = CHECKOUT / "docs" / "client.md"
+DOCUMENT = CHECKOUT / "docs/guides/client.md"
 EXAMPLES = [
     example
     for example in re.findall(r"^```python\n(.*?)^```", DOCUMENT.read_text(), re.MULTILINE | re.DOTALL)

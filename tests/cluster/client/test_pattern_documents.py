@@ -1,4 +1,4 @@
-"""The examples in docs/patterns.md run."""
+"""The examples in docs/guides/patterns.md run."""
 
 import re
 from typing import Any
@@ -7,14 +7,14 @@ import pytest
 from starlette.testclient import TestClient
 from support.type_checkers import CHECKOUT
 
-EXAMPLES = re.findall(r"^```python\n(.*?)^```", (CHECKOUT / "docs/patterns.md").read_text(), re.M | re.S)
+EXAMPLES = re.findall(r"^```python\n(.*?)^```", (CHECKOUT / "docs/guides/patterns.md").read_text(), re.M | re.S)
 
 
 def run(example: str, address: tuple[str, int]) -> dict[str, Any]:
     """Run an example against a cluster of ours; returns its names."""
     code = example.replace('"127.0.0.1", 7000', f'"{address[0]}", {address[1]}')
     names: dict[str, Any] = {"__name__": "example"}
-    exec(compile(code, "docs/patterns.md", "exec"), names)
+    exec(compile(code, "docs/guides/patterns.md", "exec"), names)
     return names
 
 

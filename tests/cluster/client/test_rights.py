@@ -1,4 +1,4 @@
-"""The table in docs/access.md says which keys and commands a user needs for the classes of the client."""
+"""The table in docs/guides/access.md says which keys and commands a user needs for the classes of the client."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -22,7 +22,7 @@ from pycluster.client.patterns import (
     WriteThrough,
 )
 
-SECTION = (CHECKOUT / "docs/access.md").read_text().partition("### Users of the client")[2]
+SECTION = (CHECKOUT / "docs/guides/access.md").read_text().partition("### Users of the client")[2]
 RULES = {
     name: [rule.replace("\\", "") for rule in re.findall(r"`([~+-][^`]+)`", rules)]
     for classes, rules in re.findall(r"^\| (`.*?) \| (.*) \|$", SECTION, re.M)

@@ -8,7 +8,7 @@ import pytest
 from pycluster.node._engine import settings
 from pycluster.node.noop_settings import NoOpSettingsWarner
 
-COMPATIBILITY = Path(__file__).parents[3] / "docs" / "compatibility.md"
+COMPATIBILITY = Path(__file__).parents[3] / "docs/reference/compatibility.md"
 
 
 def test_settings_without_effect_are_documented() -> None:
