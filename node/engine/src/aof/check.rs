@@ -1,4 +1,4 @@
-//! Examining files without running what they say.
+//! Offline validation and repair of AOF files. No command is executed.
 
 use std::fmt;
 use std::fs::File;
@@ -15,36 +15,37 @@ use crate::rdb::read as rdb;
 use crate::rdb::read::{LoadOptions, RdbError};
 use crate::rdb::write::ReplicationInfo;
 
-/// What was found in a file.
+/// The result of checking one AOF file.
 #[derive(Debug)]
 pub struct FileReport {
     pub path: PathBuf,
     pub length: u64,
-    /// Bytes up to the end of the last whole command outside of an unfinished transaction.
+    /// Length of the valid prefix: up to the end of the last complete command that is not part of an
+    /// unfinished transaction.
     pub valid_bytes: u64,
     pub commands: u64,
-    /// The first and the last second that it says its commands were written in (`aof-timestamp-enabled`).
+    /// The first and last timestamp annotations in the file, in Unix seconds (`aof-timestamp-enabled`).
     pub seconds: Option<(i64, i64)>,
-    /// Where the data stands at `valid_bytes`, if that is known.
+    /// The replication position at `valid_bytes`, if known.
     pub place: Option<ReplicationInfo>,
     pub damage: Option<Damage>,
-    /// It was cut at `valid_bytes`.
+    /// True if the file was truncated to `valid_bytes`.
     pub is_fixed: bool,
 }
 
-/// What is wrong with a file.
+/// The reason why a file cannot be loaded.
 #[derive(Debug)]
 pub enum Damage {
     Missing,
     Io(io::Error),
     Rdb(RdbError),
-    /// Something that is no command.
+    /// The file contains bytes that are not a valid command.
     Commands(ReplayError),
-    /// It ends in the middle of a command or of a transaction.
+    /// The file ends in the middle of a command or transaction.
     CutOff,
 }
 
-/// What was found in a manifest.
+/// The result of checking a manifest and the files that it lists.
 #[derive(Debug)]
 pub struct ManifestReport {
     pub files: Vec<FileReport>,
@@ -64,16 +65,16 @@ impl fmt::Display for Damage {
 }
 
 impl FileReport {
-    /// Whether the file can be loaded as it is now.
+    /// Returns true if the file is intact or has been repaired.
     pub fn is_good(&self) -> bool {
         self.damage.is_none() || self.is_fixed
     }
 }
 
-/// Examine the files that a manifest names. With `fix`, the tail of the last one is cut if it is not whole.
+/// Checks every file that the manifest lists. With `fix`, truncates the last file if its tail is invalid.
 ///
 /// # Errors
-/// The manifest can't be read.
+/// Fails if the manifest cannot be read.
 pub fn check_manifest(path: &Path, fix: bool) -> io::Result<ManifestReport> {
     let manifest = match Manifest::parse(&std::fs::read(path)?) {
         Ok(manifest) => manifest,
@@ -90,10 +91,10 @@ pub fn check_manifest(path: &Path, fix: bool) -> io::Result<ManifestReport> {
     Ok(ManifestReport { files, error: None })
 }
 
-/// Examine a file of commands, or an image with commands behind it. With `fix`, everything from the first thing on that
-/// is no command is cut.
+/// Checks a single AOF file, which may have an RDB preamble. With `fix`, truncates it at the first invalid
+/// command.
 pub fn check_file(path: &Path, fix: bool) -> FileReport {
-    // Without its manifest nothing says whether others have appended to it.
+    // Without the manifest, we must assume that another server may have appended to the file.
     check(path, fix, false)
 }
 
@@ -145,7 +146,7 @@ fn examine(path: &Path, report: &mut FileReport, is_ours: bool) -> Result<(), Da
     }
 }
 
-/// Bytes of the image that the file begins with; 0 if it begins with none.
+/// Returns the length of the file's RDB preamble, or 0 if it has none.
 fn image_bytes(path: &Path, file: &mut File) -> Result<u64, Damage> {
     let mut magic = [0; 6];
     let count = file.read(&mut magic).map_err(Damage::Io)?;

@@ -1,5 +1,5 @@
-//! The directory of the append-only file: its manifest and its files, changed so that a crash at any moment leaves a set
-//! that can be loaded.
+//! Manages the AOF directory: the manifest and the files that it lists. Every update is crash-safe: a crash
+//! at any point leaves a loadable set of files.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -9,16 +9,16 @@ use std::path::{Path, PathBuf};
 use super::manifest::{BaseFormat, Manifest, ManifestError};
 use crate::disk::sync_directory;
 
-/// Where the append-only file lies.
+/// The configured location and file names of the AOF.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// The node's directory.
+    /// The node's data directory.
     pub dir: PathBuf,
-    /// The folder in it (`appenddirname`).
+    /// The AOF subdirectory of `dir` (`appenddirname`).
     pub folder: String,
-    /// What the names of all files begin with (`appendfilename`).
+    /// The prefix of all AOF file names (`appendfilename`).
     pub prefix: String,
-    /// The dump that a node without an append-only file loads (`dbfilename`).
+    /// The RDB file that is loaded if there is no AOF (`dbfilename`).
     pub dump: String,
 }
 
@@ -32,7 +32,7 @@ impl Place {
     }
 }
 
-/// Why the directory can't be used.
+/// An error from opening the AOF directory.
 #[derive(Debug)]
 pub enum DirectoryError {
     Io {
@@ -43,7 +43,7 @@ pub enum DirectoryError {
         path: PathBuf,
         error: ManifestError,
     },
-    /// A file that the manifest names is not there.
+    /// A file listed in the manifest does not exist.
     Missing {
         path: PathBuf,
     },
@@ -65,32 +65,32 @@ impl fmt::Display for DirectoryError {
 
 impl std::error::Error for DirectoryError {}
 
-/// The files as the manifest on the disk has them.
+/// The AOF directory, with an in-memory copy of the manifest on disk.
 #[derive(Debug)]
 pub struct Directory {
     place: Place,
     manifest: Manifest,
 }
 
-/// Where the files that were found come from.
+/// Where [`Directory::open`] found the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A manifest that was there.
+    /// An existing manifest.
     Manifest,
-    /// An append-only file of a server before Redis 7, which became the base.
+    /// A single-file AOF from before Redis 7, which was adopted as the base.
     OldFile,
-    /// A dump, which became the base: a node that is to append to what it has must not start with less.
+    /// An RDB file, which was adopted as the base so that enabling the AOF does not lose existing data.
     Dump,
-    /// Nothing was there.
+    /// No files existed.
     New,
 }
 
 impl Directory {
-    /// Read the manifest. Without one, an append-only file of old or else a dump becomes the base; without either the
-    /// directory is empty, and nothing is written to it yet.
+    /// Reads the manifest. If there is none, adopts a legacy single-file AOF, or else the RDB file, as the
+    /// base. If neither exists, returns an empty directory without writing anything.
     ///
     /// # Errors
-    /// The manifest can't be read, or names a file that is not there.
+    /// Fails if the manifest cannot be read or lists a missing file.
     pub fn open(place: Place) -> Result<(Self, Origin), DirectoryError> {
         let path = place.manifest_path();
         match fs::read(&path) {
@@ -106,13 +106,14 @@ impl Directory {
         }
     }
 
-    /// A directory to begin anew in; the manifest that is there, if it can be read, says which files go then.
+    /// Opens the directory in order to replace its contents. The existing manifest, if readable, determines
+    /// which files are deleted afterwards.
     pub fn fresh(place: Place) -> Self {
         let text = fs::read(place.manifest_path()).unwrap_or_default();
         Self { place, manifest: Manifest::parse(&text).unwrap_or_default() }
     }
 
-    /// Make what is there without a manifest the base.
+    /// Adopts a legacy AOF or the RDB file as the base when there is no manifest.
     fn adopt(place: Place) -> Result<(Self, Origin), DirectoryError> {
         let old = place.dir.join(&place.prefix);
         let dump = place.dir.join(&place.dump);
@@ -129,13 +130,14 @@ impl Directory {
         Ok((directory, origin))
     }
 
-    /// As Redis does: the manifest first, so that after a crash between the two steps the old file is found where it was,
-    /// in this order again.
+    /// Moves a legacy AOF into the directory. As in Redis, the manifest is written before the old file is
+    /// removed, so a crash between the two steps loses nothing.
     fn adopt_old(&mut self, old: &Path) -> io::Result<()> {
         self.create_folder()?;
         let prefix = self.place.prefix.clone();
         let target = self.path_of(&prefix);
-        // The file is at both places for a moment, never at none; a manifest without its file would refuse the start.
+        // Link first, so that the file always exists under at least one path. A manifest that lists a missing
+        // file would prevent startup.
         match fs::hard_link(old, &target) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                 fs::rename(old, &target)?;
@@ -149,11 +151,11 @@ impl Directory {
         }
     }
 
-    /// Make a dump the base, in place of all files. It stays where it is, too: a dump is replaced, never written to, so
-    /// that both names may be of one file.
+    /// Makes an RDB file the base, replacing all existing AOF files. The RDB file also stays at its own path.
+    /// A hard link is safe because RDB files are replaced, never modified in place.
     ///
     /// # Errors
-    /// The system's; the manifest is as it was then.
+    /// Returns any I/O error, leaving the manifest unchanged.
     pub fn adopt_dump(&mut self, dump: &Path) -> io::Result<()> {
         self.create_folder()?;
         let name = self.manifest.next_base_name(&self.place.prefix, BaseFormat::Rdb);
@@ -177,40 +179,39 @@ impl Directory {
         missing.map_or(Ok(()), |path| Err(DirectoryError::Missing { path }))
     }
 
-    /// Whether there is a manifest.
+    /// Returns true if the manifest file exists.
     pub fn has_manifest(&self) -> bool {
         self.place.manifest_path().is_file()
     }
 
-    /// The files to be replayed, in order; the last one is appended to.
+    /// Returns the paths of the files to replay, in order. New commands are appended to the last one.
     pub fn replayed(&self) -> Vec<PathBuf> {
         self.manifest.replayed().map(|file| self.path_of(&file.name)).collect()
     }
 
-    /// What the manifest says.
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
     }
 
-    /// The path of a file in the directory.
+    /// Returns the path of the file `name` in the AOF directory.
     pub fn path_of(&self, name: &str) -> PathBuf {
         self.place.folder().join(name)
     }
 
-    /// Where a base is written until it is whole.
+    /// Returns the temporary path that a new base is written to until it is complete.
     pub fn temporary_base(&self) -> PathBuf {
         self.path_of(&format!("temp-{}.base", self.place.prefix))
     }
 
-    /// Where commands go until the first base is whole.
+    /// Returns the temporary path that commands are appended to until the first base is complete.
     pub fn temporary_incremental(&self) -> PathBuf {
         self.path_of(&format!("temp-{}.incr", self.place.prefix))
     }
 
-    /// Make the folder.
+    /// Creates the AOF directory if it does not exist.
     ///
     /// # Errors
-    /// The system's.
+    /// Returns any I/O error.
     pub fn create_folder(&self) -> io::Result<()> {
         match fs::create_dir(self.place.folder()) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
@@ -218,10 +219,10 @@ impl Directory {
         }
     }
 
-    /// Begin a new incremental file.
+    /// Creates a new incremental file and adds it to the manifest.
     ///
     /// # Errors
-    /// The system's; the manifest is as it was then.
+    /// Returns any I/O error, leaving the manifest unchanged.
     pub fn create_incremental(&mut self) -> io::Result<File> {
         let mut manifest = self.manifest.clone();
         if manifest.replayed().next().is_none() {
@@ -233,20 +234,21 @@ impl Directory {
         Ok(file)
     }
 
-    /// Open the last incremental file to append to it, if there is one.
+    /// Opens the last incremental file for appending, if there is one.
     ///
     /// # Errors
-    /// The system's.
+    /// Returns any I/O error.
     pub fn open_incremental(&self) -> io::Result<Option<File>> {
         let Some(last) = self.manifest.incremental.last() else { return Ok(None) };
         OpenOptions::new().read(true).write(true).open(self.path_of(&last.name)).map(Some)
     }
 
-    /// Make the file at [`Directory::temporary_base`] the base, in place of the old one and all incremental files but the
-    /// last `kept`; with `begun`, the one at [`Directory::temporary_incremental`] becomes the only one. Its size in bytes.
+    /// Installs [`Directory::temporary_base`] as the base and returns its size in bytes. It replaces the old
+    /// base and all but the last `kept` incremental files. If `begun` is set,
+    /// [`Directory::temporary_incremental`] becomes the only incremental file.
     ///
     /// # Errors
-    /// The system's; the manifest is as it was then.
+    /// Returns any I/O error, leaving the manifest unchanged.
     pub fn install_base(&mut self, format: BaseFormat, kept: usize, begun: bool) -> io::Result<u64> {
         let mut manifest = self.manifest.clone();
         let name = manifest.next_base_name(&self.place.prefix, format);
@@ -254,7 +256,7 @@ impl Directory {
         fs::rename(self.temporary_base(), &path)?;
         let base_bytes = fs::metadata(&path)?.len();
         manifest.replace_base(&name, if begun { 0 } else { kept });
-        // What others have appended is in the base by now.
+        // Anything that other servers appended is now part of the base.
         manifest.claim();
         if !begun {
             self.persist(manifest)?;
@@ -265,7 +267,7 @@ impl Directory {
         fs::rename(&from, &to)?;
         if let Err(error) = self.persist(manifest) {
             if self.manifest.incremental.last().is_none_or(|file| file.name != incremental) {
-                // For the next attempt.
+                // Restore the temporary name for the next attempt.
                 fs::rename(&to, &from)?;
             }
             return Err(error);
@@ -273,10 +275,11 @@ impl Directory {
         Ok(base_bytes)
     }
 
-    /// Note that others have appended nothing behind what the files say now of where the data stands.
+    /// Records in the manifest that no other server has appended to the files since the latest position
+    /// marker.
     ///
     /// # Errors
-    /// The system's.
+    /// Returns any I/O error.
     pub fn claim(&mut self) -> io::Result<()> {
         if self.manifest.is_ours() {
             return Ok(());
@@ -286,7 +289,7 @@ impl Directory {
         self.persist(manifest)
     }
 
-    /// Delete the files that are no longer needed. What can't be deleted is tried again at the next start.
+    /// Deletes obsolete (history) files. A failed deletion is retried at the next startup.
     pub fn delete_history(&mut self) {
         if self.manifest.history.is_empty() {
             return;
@@ -297,11 +300,11 @@ impl Directory {
             !in_use.contains(&file.name)
                 && matches!(fs::remove_file(self.path_of(&file.name)), Err(error) if error.kind() != io::ErrorKind::NotFound)
         });
-        // Should this fail, the manifest goes on naming as history what is not there, which is no harm.
+        // A failure is harmless: the manifest merely keeps listing history files that no longer exist.
         let _ = self.persist(manifest);
     }
 
-    /// Replace the manifest.
+    /// Atomically replaces the manifest on disk.
     fn persist(&mut self, manifest: Manifest) -> io::Result<()> {
         let path = self.place.manifest_path();
         let temporary = self.path_of(&format!("temp-{}.manifest", self.place.prefix));
@@ -309,13 +312,13 @@ impl Directory {
         file.write_all(manifest.to_text(&self.place.prefix).as_bytes())?;
         file.sync_all()?;
         fs::rename(&temporary, &path)?;
-        // It is there from now on, even if it is not known to last.
+        // The rename has taken effect, even if the directory fsync below fails.
         self.manifest = manifest;
         sync_directory(&self.place.folder())
     }
 }
 
-/// An empty file.
+/// Creates or truncates a file and opens it for reading and writing.
 pub(super) fn create(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).truncate(true).read(true).write(true).open(path)
 }

@@ -1,4 +1,4 @@
-//! Why the files of an append-only file can't be loaded.
+//! Errors from opening and loading the AOF.
 
 use std::path::PathBuf;
 use std::{fmt, io};
@@ -7,7 +7,7 @@ use super::{DirectoryError, ReplayError};
 use crate::rdb::read::RdbError;
 use crate::replication::NotRun;
 
-/// Why a node can't start on its files.
+/// An AOF error that prevents the node from starting.
 #[derive(Debug)]
 pub enum StartError {
     Directory(DirectoryError),
@@ -27,7 +27,7 @@ impl fmt::Display for StartError {
 
 impl std::error::Error for StartError {}
 
-/// Why the files can't be loaded. The keyspace holds a part of them then.
+/// An error from loading the AOF. The keyspace may be left partially loaded.
 #[derive(Debug)]
 pub enum LoadError {
     Io {
@@ -42,13 +42,13 @@ pub enum LoadError {
         path: PathBuf,
         error: ReplayError,
     },
-    /// A command that is whole can't be run here.
+    /// A well-formed command cannot be executed by this server.
     NotRun {
         path: PathBuf,
         offset: u64,
         command: Box<NotRun>,
     },
-    /// It ends in the middle of a command, and may not.
+    /// The file ends in the middle of a command, and truncating it is not allowed.
     Truncated {
         path: PathBuf,
         valid_bytes: u64,
@@ -65,7 +65,7 @@ impl fmt::Display for LoadError {
             Self::Commands { path, error } => {
                 write!(f, "bad file format reading the append only file {}: {error}; {CHECK}", path.display())
             }
-            // What follows it is whole, and would be lost with a file that is cut there.
+            // Do not suggest `--fix`: truncating here would discard the valid commands that follow.
             Self::NotRun { path, offset, command } => write!(
                 f,
                 "the command at offset {offset} of the append only file {}: {command}. Nothing was changed. Unless a \

@@ -1,29 +1,29 @@
-//! Lines between the commands of a file: `#TS:1700000000`, the time at which what follows was written, and where the data
-//! stands.
+//! AOF annotations: comment lines between commands that record a timestamp (`#TS:1700000000`) or the
+//! replication position.
 
 use crate::rdb::write::ReplicationInfo;
 use crate::replication::is_history_id;
 
-/// Bytes of an annotation, its end included.
+/// Maximum length of an annotation, including the line terminator.
 const ANNOTATION_BYTES_MAX: usize = 1024;
 
-/// What stands at a `#`.
+/// The result of scanning a line that starts with `#`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Annotation {
-    /// A line of so many bytes.
+    /// A complete line of this many bytes.
     Whole(usize),
-    /// The beginning of one.
+    /// The line terminator has not arrived yet.
     Partial,
-    /// More than any would take.
+    /// The line exceeds `ANNOTATION_BYTES_MAX`.
     TooLong,
 }
 
-/// The time of a timestamp line, in seconds since 1970; `None` if it is another line.
+/// Parses a timestamp annotation into Unix seconds. Returns `None` for any other line.
 pub(super) fn second_of(line: &[u8]) -> Option<i64> {
     std::str::from_utf8(line).ok()?.strip_prefix("#TS:")?.trim_end().parse().ok()
 }
 
-/// Look at the line that begins here.
+/// Finds the end of the annotation at the start of `bytes`.
 pub(super) fn annotation(bytes: &[u8]) -> Annotation {
     match memchr::memchr(b'\n', &bytes[..bytes.len().min(ANNOTATION_BYTES_MAX)]) {
         Some(end) => Annotation::Whole(end + 1),
@@ -32,14 +32,17 @@ pub(super) fn annotation(bytes: &[u8]) -> Annotation {
     }
 }
 
-/// Where the data stands from here on: `#PLACE:VERSION:HISTORY:OFFSET:SHARD:FOLLOWED:SKIPPED`.
+/// An annotation that records the replication position:
+/// `#PLACE:VERSION:HISTORY:OFFSET:SHARD:FOLLOWED:SKIPPED`.
 ///
-/// What follows is the stream, so that wherever it breaks off the place is known. Other servers pass the line over; what
-/// they append is not the stream, see [`Manifest::is_ours`](super::manifest::Manifest::is_ours).
+/// The commands after it are the replication stream byte for byte, so the position is known wherever the file
+/// ends. Other servers ignore the line, and the commands that they append are not part of the stream. See
+/// [`Manifest::is_ours`](super::manifest::Manifest::is_ours).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
     pub place: ReplicationInfo,
-    /// So many bytes behind the line are not of the stream: they select the database that it is in.
+    /// Length of the `SELECT` that follows the line. It restores the current database and is not part of the
+    /// stream.
     pub skipped_bytes: u64,
 }
 
@@ -50,11 +53,11 @@ impl Mark {
         format!("#PLACE:{}:{followed}:{skipped_bytes}\r\n", place.place_text()).into_bytes()
     }
 
-    /// Read a line; `None` if it is another one.
+    /// Parses a `#PLACE` line. Returns `None` for any other line.
     pub fn read(line: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(line).ok()?.strip_prefix("#PLACE:")?.strip_suffix("\r\n")?;
         let (place, rest) = ReplicationInfo::read_place(text)?;
-        // Later versions may say more.
+        // Ignore extra fields that later releases may add.
         let mut parts = rest?.split(':');
         let is_followed = parts.next()? == "1";
         let skipped_bytes = parts.next()?.parse().ok()?;
@@ -62,14 +65,14 @@ impl Mark {
     }
 }
 
-/// Where in which history the data stands that a file leads to: `#REPL:ID:OFFSET:DB:BYTES`, written when a node stops
-/// to append.
+/// An annotation that records the final replication ID and offset when a node closes its AOF:
+/// `#REPL:ID:OFFSET:DB:BYTES`.
 ///
-/// It counts only as the last line there is. Versions that don't know [`Mark`] go on from it.
+/// It is valid only as the very last line. Releases that predate [`Mark`] resume replication from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct EndLine {
     pub place: ReplicationInfo,
-    /// So many bytes before the line are the end of the history's stream.
+    /// The number of bytes directly before the line that are the tail of the replication stream.
     pub tail_bytes: u64,
 }
 
@@ -80,7 +83,7 @@ impl EndLine {
         format!("#REPL:{id}:{offset}:{db}:{}\r\n", self.tail_bytes).into_bytes()
     }
 
-    /// Read a line; `None` if it is another one.
+    /// Parses a `#REPL` line. Returns `None` for any other line.
     pub fn read(line: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(line).ok()?.strip_prefix("#REPL:")?.strip_suffix("\r\n")?;
         let mut parts = text.split(':');

@@ -1,44 +1,45 @@
-//! The manifest: which files make up the append-only file, in Redis's words, so that either server starts on the
-//! other's directory.
+//! The AOF manifest, which lists the files of a multi-part AOF. The format is the same as in Redis, so either
+//! server can start from the other's directory.
 //!
-//! A line a file: `file NAME seq NUMBER type LETTER`, b for the base, h for history (files that are no longer needed and
-//! not deleted yet), i for incremental files, which are replayed behind the base in their order.
+//! Each line describes one file: `file NAME seq NUMBER type LETTER`. The type is `b` for the base, `h` for
+//! history (obsolete files that await deletion), or `i` for incremental files, which are replayed in order
+//! after the base.
 
 use std::fmt;
 
 use crate::resp::split_words;
 
-/// Bytes of a line, its end included.
+/// Maximum length of a manifest line, including the line terminator.
 const LINE_BYTES_MAX: usize = 1024;
 
-/// A file, by its name in the directory.
+/// A manifest entry: the name and sequence number of one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AofFile {
     pub name: String,
-    /// Numbered from 1 on, base files and incremental ones apart.
+    /// Starts at 1. Base files and incremental files are numbered separately.
     pub seq: u64,
 }
 
-/// How the name ends of a history file that never is: every other server that starts on the files takes its line out of
-/// the manifest.
+/// Suffix of a history entry whose file never exists. Any other server that starts from the directory removes
+/// the entry from the manifest, which reveals that it may have appended to the files.
 const TRIPWIRE: &str = ".tripwire";
 
-/// Which files make up the append-only file.
+/// The files that make up the AOF.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
     pub base: Option<AofFile>,
     pub history: Vec<AofFile>,
     pub incremental: Vec<AofFile>,
     is_ours: bool,
-    /// The highest number of a base, and of an incremental file, so far.
+    /// The highest sequence numbers used so far for base files and for incremental files.
     base_seq: u64,
     incremental_seq: u64,
 }
 
-/// What is wrong with a manifest.
+/// An error from parsing a manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ManifestError {
-    /// Counted from 1; 0 if it is not about a line.
+    /// The 1-based line number, or 0 if the error is not about a particular line.
     pub line: usize,
     pub reason: &'static str,
 }
@@ -54,7 +55,7 @@ impl fmt::Display for ManifestError {
 
 impl std::error::Error for ManifestError {}
 
-/// How the values of a base are written.
+/// The encoding of a base file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BaseFormat {
     Rdb,
@@ -63,10 +64,10 @@ pub enum BaseFormat {
 }
 
 impl Manifest {
-    /// Read a manifest.
+    /// Parses a manifest.
     ///
     /// # Errors
-    /// [`ManifestError`], where Redis gives one.
+    /// Returns [`ManifestError`] for the same inputs that Redis rejects.
     pub fn parse(text: &[u8]) -> Result<Self, ManifestError> {
         let mut manifest = Self::default();
         if text.is_empty() {
@@ -83,7 +84,7 @@ impl Manifest {
         if line.first() == Some(&b'#') {
             return Ok(());
         }
-        // One that was cut off looks the same: what it says is not to be trusted.
+        // A truncated line also lacks the terminator, and cannot be trusted either.
         if line.len() > LINE_BYTES_MAX || line.last() != Some(&b'\n') {
             return Err("The AOF manifest file contains too long line");
         }
@@ -99,7 +100,7 @@ impl Manifest {
                 b"file" => name = Some(value),
                 b"seq" => seq = value.parse().ok().filter(|seq| *seq > 0),
                 b"type" => kind = value.bytes().next(),
-                // Newer servers may say more.
+                // Ignore keys that newer servers may add.
                 _ => {}
             }
         }
@@ -123,24 +124,24 @@ impl Manifest {
         Ok(())
     }
 
-    /// The manifest of an old append-only file, or of a dump, that becomes the base as it is.
+    /// Returns a manifest whose only entry is the base file `name`, such as an adopted legacy AOF.
     pub fn of_base(name: &str) -> Self {
         let base = AofFile { name: name.to_owned(), seq: 1 };
         Self { base: Some(base), base_seq: 1, ..Self::default() }
     }
 
-    /// Whether nobody has appended to the files who does not say where the data stands: other servers, and earlier
-    /// versions of this one.
+    /// Returns true if only servers that write position markers have appended to the files. Other servers and
+    /// earlier releases of this one do not write them.
     pub fn is_ours(&self) -> bool {
         self.is_ours
     }
 
-    /// Note that this is so from now on.
+    /// Sets the flag that [`Self::is_ours`] returns.
     pub fn claim(&mut self) {
         self.is_ours = true;
     }
 
-    /// As it is written to the file; `prefix` is what all names begin with.
+    /// Serializes the manifest. `prefix` is the common prefix of the file names.
     pub fn to_text(&self, prefix: &str) -> String {
         let tripwire = AofFile { name: format!("{prefix}{TRIPWIRE}"), seq: 1 };
         let base = self.base.iter().map(|file| (file, 'b'));
@@ -152,12 +153,12 @@ impl Manifest {
         base.chain(history).chain(incremental).map(line).collect()
     }
 
-    /// The files to be replayed, in order.
+    /// Returns the files to replay, in order.
     pub fn replayed(&self) -> impl Iterator<Item = &AofFile> {
         self.base.iter().chain(&self.incremental)
     }
 
-    /// Add an incremental file behind the others; its name. `prefix` is what all names begin with.
+    /// Appends an entry for a new incremental file and returns its name, which starts with `prefix`.
     pub fn add_incremental(&mut self, prefix: &str) -> String {
         self.incremental_seq += 1;
         let name = format!("{prefix}.{}.incr.aof", self.incremental_seq);
@@ -165,14 +166,14 @@ impl Manifest {
         name
     }
 
-    /// The name of the next base.
+    /// Returns the file name for the next base.
     pub fn next_base_name(&self, prefix: &str, format: BaseFormat) -> String {
         let suffix = if format == BaseFormat::Rdb { "rdb" } else { "aof" };
         format!("{prefix}.{}.base.{suffix}", self.base_seq + 1)
     }
 
-    /// Replace the base by one that holds all that the incremental files before the last `kept` say; those, and the old
-    /// base, are history.
+    /// Installs a new base that covers all but the last `kept` incremental files. The old base and the
+    /// covered files become history.
     pub fn replace_base(&mut self, name: &str, kept: usize) {
         self.history.extend(self.base.take());
         let replaced = self.incremental.len().saturating_sub(kept);
@@ -182,7 +183,7 @@ impl Manifest {
     }
 }
 
-/// A name as a word that [`split_words`] reads back.
+/// Quotes a file name, if necessary, so that [`split_words`] parses it as a single token.
 fn quoted(name: &str) -> String {
     if !name.is_empty()
         && name.bytes().all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\'' | b'\\'))

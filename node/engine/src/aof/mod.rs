@@ -1,8 +1,9 @@
-//! The append-only file: the stream of changes on the disk, replayed at the next start.
+//! The append-only file (AOF): the replication stream stored on disk and replayed at the next startup.
 //!
-//! It is a base, an image of the keyspace, and incremental files with what came after it; a [`Manifest`] says which.
-//! [`Aof`] is what the data thread has of it: it hands the stream over to a thread ([`writer`]) that writes, syncs and
-//! changes files, and hears from it up to where the stream lasts. At the start, `loading/` runs what the files hold.
+//! The AOF consists of a base, which is a snapshot of the keyspace, and incremental files with the later
+//! commands. A [`Manifest`] lists them. [`Aof`] is the data thread's handle: it passes the stream to the
+//! [`writer`] thread, which appends, fsyncs and rotates files, and reports the offset up to which the stream
+//! is durable. At startup, `loading/` replays the files.
 
 mod check;
 mod directory;

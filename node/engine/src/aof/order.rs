@@ -1,4 +1,4 @@
-//! Messages between the data thread and the thread that writes the append-only file.
+//! Messages and shared state between the data thread and the AOF writer thread.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,46 +8,47 @@ use super::directory::Directory;
 use super::manifest::BaseFormat;
 use crate::config::Fsync;
 
-/// What the thread is to do, in this order.
+/// A request to the writer thread. Requests are processed in order.
 #[derive(Debug)]
 pub(super) enum Order {
-    /// Append a piece of the stream that ends at this offset.
+    /// Append a chunk of the stream that ends at offset `end`.
     Append { bytes: Vec<u8>, end: u64 },
-    /// Go on under this rule.
+    /// Apply this `appendfsync` policy from now on.
     Follow(Fsync),
-    /// Whether syncing is left out, because an image is being written and the disk has enough to do.
+    /// Suspend or resume fsync. It is suspended to reduce disk load while a snapshot is being written.
     Spare(bool),
-    /// The file says where the data stands: nobody else has appended behind that.
+    /// Record in the manifest that no other server has appended since the latest position marker.
     Claim,
-    /// Go on in a new incremental file; answered by [`Event::Switched`].
+    /// Rotate to a new incremental file. The reply is [`Event::Switched`].
     Switch,
-    /// Make the temporary base the base; answered by [`Event::Installed`].
+    /// Install the temporary base as the base. The reply is [`Event::Installed`].
     Install(BaseFormat),
-    /// Delete the temporary base of a rewrite that came to nothing.
+    /// Delete the temporary base of a failed rewrite.
     GiveUp,
 }
 
-/// What the thread reports.
+/// A notification from a background AOF thread to the data thread.
 #[derive(Debug)]
 pub enum Event {
     Switched(io::Result<()>),
-    /// The image is a file of commands now.
+    /// The snapshot has been converted from RDB to commands.
     Translated(io::Result<()>),
-    /// The new base's size in bytes.
+    /// The new base was installed. Contains its size in bytes.
     Installed(io::Result<u64>),
-    /// Something may be lost that was written but not made to last: a rewrite brings everything to the disk again.
+    /// Data that was written but not fsynced may have been lost. A rewrite is needed to make all data durable
+    /// again.
     Doubted,
 }
 
-/// How far the thread is; read by the data thread at any time.
+/// The writer thread's progress, which the data thread can read at any time.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Offset in the stream up to which the file holds it, and up to which it lasts.
+    /// The stream offsets up to which data has been written, and up to which it has been fsynced.
     pub written: AtomicU64,
     pub synced: AtomicU64,
-    /// Bytes of the base and the incremental files.
+    /// Total size of the base and the incremental files.
     pub size_bytes: AtomicU64,
-    /// Times that a sync was due and had to wait for a rewrite.
+    /// The number of times a due fsync was postponed by a rewrite.
     pub delayed: AtomicU64,
     pub syncing: AtomicBool,
     failed: AtomicBool,
@@ -56,7 +57,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Why nothing can be written, if that is so.
+    /// Returns the error message if the AOF is currently unwritable.
     pub fn failure(&self) -> Option<String> {
         if !self.failed.load(Ordering::Acquire) {
             return None;
@@ -71,20 +72,20 @@ impl Progress {
         self.changed.notify_all();
     }
 
-    /// Note that the file holds the stream up to here.
+    /// Records that the stream has been written up to offset `end`.
     pub fn set_written(&self, end: u64) {
-        // Under the lock, so that no thread that is about to wait misses it.
+        // Hold the lock so that a thread that is about to wait cannot miss the notification.
         let _failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
         self.written.store(end, Ordering::Release);
         self.changed.notify_all();
     }
 
-    /// Wait until the file holds the stream up to `offset`, or nothing can be written.
+    /// Blocks until the stream has been written up to `offset`, or the writer has failed.
     pub fn wait_written(&self, offset: u64) {
         self.wait_for(&self.written, offset);
     }
 
-    /// Wait until the stream lasts up to `offset`, or nothing can be written.
+    /// Blocks until the stream has been fsynced up to `offset`, or the writer has failed.
     pub fn wait_synced(&self, offset: u64) {
         self.wait_for(&self.synced, offset);
     }
@@ -96,7 +97,7 @@ impl Progress {
         }
     }
 
-    /// Note that the stream lasts up to here.
+    /// Records that the stream is durable up to offset `end`.
     pub fn set_synced(&self, end: u64) {
         let _failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
         self.synced.store(end, Ordering::Release);
@@ -104,7 +105,7 @@ impl Progress {
     }
 }
 
-/// The system's words for an error, without its number.
+/// Returns the error's message without the "(os error N)" suffix.
 pub(super) fn describe(error: &io::Error) -> String {
     let text = error.to_string();
     match error.raw_os_error() {
@@ -113,13 +114,13 @@ pub(super) fn describe(error: &io::Error) -> String {
     }
 }
 
-/// What the thread begins with.
+/// The initial state of the writer thread.
 #[derive(Debug)]
 pub(super) struct Beginning {
     pub directory: Directory,
-    /// True: what the directory holds is of no use, and the first rewrite replaces it.
+    /// If true, the existing files are obsolete and the first rewrite replaces them.
     pub anew: bool,
     pub fsync: Fsync,
-    /// Offset in the stream of the first byte that will be appended.
+    /// The stream offset of the first byte that will be appended.
     pub offset: u64,
 }

@@ -1,4 +1,4 @@
-//! Where the data stands that the commands of a file make, followed while the file is read.
+//! Tracks the replication position while an AOF file is being read.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -6,24 +6,25 @@ use std::ops::Range;
 use super::lines::{EndLine, Mark};
 use crate::rdb::write::ReplicationInfo;
 
-/// Pieces of the stream between lines that are remembered: enough for a backlog, however often the file says the time.
+/// Maximum number of stream ranges to remember. It is enough to refill a backlog even if timestamp
+/// annotations split the stream frequently.
 const PIECES_MAX: usize = 4_096;
 
-/// What the lines of a file have said of the place, and what has come since.
+/// Derives the replication position from a file's position markers and the command bytes that follow them.
 #[derive(Debug, Default)]
 pub struct Position {
-    /// Where the data stood at `from`.
+    /// The replication position at file offset `from`.
     place: Option<ReplicationInfo>,
-    /// Where in the file the commands begin that stand behind the last line.
+    /// The file offset of the first command after the latest annotation.
     from: u64,
-    /// The last line has said the place.
+    /// True if the latest annotation was a position marker.
     is_said: bool,
-    /// Where in the file the stream stands before the last line, without a gap.
+    /// The file ranges before the latest annotation that together form a contiguous part of the stream.
     pieces: VecDeque<Range<u64>>,
 }
 
 impl Position {
-    /// A line between commands has come, which begins at `start` of the file.
+    /// Processes an annotation that begins at file offset `start`.
     pub fn pass_line(&mut self, line: &[u8], start: u64) {
         self.pass_commands(start);
         self.from = start + line.len() as u64;
@@ -42,7 +43,7 @@ impl Position {
         }
     }
 
-    /// Note commands up to `end` of the file, which a line follows.
+    /// Advances the position over the commands that precede an annotation at file offset `end`.
     fn pass_commands(&mut self, end: u64) {
         if end > self.from {
             if let Some(place) = &mut self.place {
@@ -55,7 +56,8 @@ impl Position {
         }
     }
 
-    /// Go on from a place that a line has said; true if what was before is not the stream up to there.
+    /// Adopts the position from a marker. Returns true if there is a gap between the preceding commands and
+    /// that position.
     fn take(&mut self, place: ReplicationInfo) -> bool {
         let has_gap = self.place.as_ref().is_none_or(|before| before.offset != place.offset);
         if has_gap {
@@ -66,15 +68,15 @@ impl Position {
         has_gap
     }
 
-    /// Where the data stands with the commands up to `end` of the file, if that is known. Unless `is_ours`, others may
-    /// have appended: then only what nothing follows counts.
+    /// Returns the replication position after the commands up to file offset `end`, if known. If `is_ours` is
+    /// false, another server may have appended commands, so a marker is trusted only if nothing follows it.
     pub fn place_at(&self, end: u64, is_ours: bool) -> Option<ReplicationInfo> {
         let passed_bytes = end.saturating_sub(self.from);
         let place = self.place.as_ref().filter(|_| is_ours || (self.is_said && passed_bytes == 0))?;
         Some(ReplicationInfo { offset: place.offset + passed_bytes as i64, ..place.clone() })
     }
 
-    /// Where in the file the end of the stream stands that leads to [`Self::place_at`].
+    /// Returns the file ranges that hold the tail of the stream, ending at [`Self::place_at`].
     pub fn tail_at(&self, end: u64) -> Vec<Range<u64>> {
         let last = Some(self.from..end).filter(|last| last.start < last.end);
         self.pieces.iter().cloned().chain(last).collect()
@@ -89,7 +91,7 @@ mod tests {
         ReplicationInfo { version, ..ReplicationInfo::of_history(id.repeat(40), offset) }
     }
 
-    /// Pass over a line at `start`; where it ends.
+    /// Feeds an annotation at `start` to the tracker and returns its end offset.
     fn pass(position: &mut Position, start: u64, line: &[u8]) -> u64 {
         position.pass_line(line, start);
         start + line.len() as u64
@@ -101,14 +103,14 @@ mod tests {
         assert_eq!(position.place_at(10, true), None);
         let mark = Mark { place: place(7, "a", 1_000), skipped_bytes: 23 }.write();
         let end = pass(&mut position, 10, &mark);
-        // Also where it breaks off in what selects the database.
+        // Includes files that end within the `SELECT`.
         for (passed, offset) in [(0, 1_000), (20, 1_000), (23, 1_000), (53, 1_030)] {
             assert_eq!(position.place_at(end + passed, true), Some(place(7, "a", offset)));
         }
         assert_eq!(position.tail_at(end + 53).first(), Some(&(end + 23..end + 53)));
         let next = pass(&mut position, end + 53, b"#TS:1700000000\r\n");
         assert_eq!(position.place_at(next + 5, true), Some(place(7, "a", 1_035)));
-        // Another owner goes on where the one before ended.
+        // A new primary continues at the offset where the previous one stopped.
         let mark = Mark { place: place(8, "b", 1_035), skipped_bytes: 0 }.write();
         let behind = pass(&mut position, next + 5, &mark);
         assert_eq!(position.place_at(behind + 1, true), Some(place(8, "b", 1_036)));
@@ -121,7 +123,7 @@ mod tests {
         let end = pass(&mut position, 0, &Mark { place: place(7, "a", 1_000), skipped_bytes: 0 }.write());
         assert_eq!(position.place_at(end, false), Some(place(7, "a", 1_000)));
         assert_eq!(position.place_at(end + 1, false), None);
-        // An earlier version has gone on and ended.
+        // An earlier release appended commands and then shut down cleanly.
         let line = EndLine { place: place(0, "a", 1_500), tail_bytes: 40 }.write();
         let behind = pass(&mut position, end + 100, &line);
         assert_eq!(position.place_at(behind, false), Some(place(7, "a", 1_500)));

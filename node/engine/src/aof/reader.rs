@@ -1,4 +1,4 @@
-//! Commands of an append-only file, as its bytes come.
+//! An incremental parser for the commands in an AOF file.
 
 use std::fmt;
 use std::io;
@@ -10,20 +10,20 @@ use super::position::Position;
 use super::zeros::ends_in_zeros;
 use crate::resp::{Args, Parser, Progress, RequestLimits};
 
-/// Bulk strings are as long as they are: the server that wrote them had a limit of its own.
+/// Bulk strings are not limited here, because the server that wrote the file enforced its own limit.
 const LIMITS: RequestLimits = RequestLimits {
     bulk_bytes_max: i64::MAX as u64,
     unauthenticated: false,
     received_into_place: true,
     kept_bytes_max: u64::MAX,
 };
-/// An allocation for more of a command than this is given up.
+/// The partial-command buffer is freed after use if its capacity exceeds this size.
 const REST_KEPT_BYTES_MAX: usize = 4 << 20;
 
-/// What is no command, or none that can be run.
+/// A malformed command, or a command that cannot be executed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplayError {
-    /// Where in the file it begins.
+    /// The file offset at which the command begins.
     pub offset: u64,
     pub reason: String,
 }
@@ -36,62 +36,65 @@ impl fmt::Display for ReplayError {
 
 impl std::error::Error for ReplayError {}
 
-/// What is done with a command: its place in the file, and its words; an error is the reason why it can't be.
+/// The callback for each command. It receives the file offset and the arguments, and returns a reason if it
+/// rejects the command.
 pub(super) type Handler<'a> = dyn FnMut(u64, Args<'_>) -> Result<(), String> + 'a;
 
-/// Finds the commands in pieces of a file.
+/// Parses commands from a file that is fed in arbitrary chunks.
 #[derive(Debug, Default)]
 pub struct CommandReader {
     parser: Parser,
-    /// Bytes that have not made a command yet.
+    /// Buffered bytes of an incomplete command.
     rest: Vec<u8>,
-    /// Bytes of the command that is being read which the parser has taken out of `rest`.
+    /// The number of bytes of the current command that the parser has already consumed from `rest`.
     passed_bytes: u64,
-    /// Where the next command begins.
+    /// The file offset of the next command.
     offset: u64,
     position: Position,
-    /// The first and the last second of the timestamp lines between the commands.
+    /// The first and last timestamp annotations so far, in Unix seconds.
     seconds: Option<(i64, i64)>,
 }
 
 impl CommandReader {
-    /// Begin with the byte at `offset` of the file.
+    /// Creates a reader that starts at file offset `offset`.
     pub fn new(offset: u64) -> Self {
         Self { offset, ..Self::default() }
     }
 
-    /// Where the command begins that has not come whole.
+    /// Returns the file offset just after the last complete command or annotation.
     pub fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// What is known of where the data stands.
+    /// Returns the tracker of the replication position.
     pub fn position(&self) -> &Position {
         &self.position
     }
 
-    /// The first and the last second in which what has come was written, if lines say so.
+    /// Returns the first and last timestamp annotations so far, if there were any.
     pub fn seconds(&self) -> Option<(i64, i64)> {
         self.seconds
     }
 
-    /// Whether a part of a command has come.
+    /// Returns true if a command has been received only in part.
     pub fn is_halfway(&self) -> bool {
         self.passed_bytes > 0 || !self.rest.is_empty()
     }
 
-    /// Whether what could not be read is a command that was not written to its end, as far as the file shows.
+    /// After a parse error, returns true if the rest of the file looks like a torn write rather than
+    /// corruption.
     ///
     /// # Errors
-    /// The file can't be read.
+    /// Fails if the file cannot be read.
     pub fn is_cut_off(&self, path: &Path) -> io::Result<bool> {
         ends_in_zeros(path, self.offset, &LIMITS)
     }
 
-    /// Take the next bytes, and handle what is whole now.
+    /// Consumes the next chunk and calls `handle` for each command that is now complete.
     ///
     /// # Errors
-    /// [`ReplayError`] at what is no command, or was not handled; everything before it was.
+    /// Returns [`ReplayError`] at the first malformed or rejected command. All earlier commands have been
+    /// handled.
     pub fn feed(&mut self, bytes: &[u8], handle: &mut Handler<'_>) -> Result<(), ReplayError> {
         let mut rest = std::mem::take(&mut self.rest);
         if rest.is_empty() {
@@ -110,7 +113,8 @@ impl CommandReader {
         Ok(())
     }
 
-    /// Handle the commands that are whole; the range of bytes that has to be given again, before the next ones.
+    /// Handles all complete commands in `bytes`. Returns the range that must be passed again in front of the
+    /// next chunk.
     fn read(&mut self, bytes: &[u8], handle: &mut Handler<'_>) -> Result<Range<usize>, ReplayError> {
         let mut at = 0;
         loop {

@@ -1,29 +1,30 @@
-//! BGREWRITEAOF: an image becomes the new base.
+//! Scheduling, backoff and statistics for AOF rewrites (`BGREWRITEAOF`), in which a snapshot becomes the new
+//! base.
 
 use crate::clock::Now;
 
-/// After this many failures in a row the next automatic attempt waits, twice as long each time.
+/// After this many consecutive failures, automatic rewrites back off exponentially.
 const FAILURES_FREE: u64 = 3;
 const DELAY_FIRST_S: i64 = 60;
 const DELAY_MAX_S: i64 = 3_600;
-/// Seconds between attempts in any case.
+/// The delay between attempts before the exponential backoff starts.
 const RETRY_S: i64 = 1;
 
-/// What there is to say about rewrites.
+/// The state and statistics of AOF rewrites.
 #[derive(Debug)]
 pub struct Rewrites {
-    /// Bytes of the base after the last one, or at the start.
+    /// The size of the base after the last rewrite, or at startup.
     pub base_bytes: u64,
-    /// When the one that is being made began.
+    /// The start time of the running rewrite.
     began: Option<Now>,
-    /// One is to be made as soon as no other image is on its way.
+    /// A rewrite should start as soon as no other snapshot is in progress.
     pub scheduled: bool,
-    /// One is to be made as soon as the disk works again.
+    /// The files may be missing data, so a rewrite should start as soon as the disk is writable again.
     pub doubted: bool,
     pub last_succeeded: bool,
-    /// Seconds that the last one took.
+    /// The duration of the last rewrite, in seconds.
     pub last_duration_s: Option<i64>,
-    /// How many were begun, and how many have failed in a row.
+    /// The number of rewrites started, and the number of consecutive failures.
     pub count: u64,
     pub failures: u64,
     last_began: Now,
@@ -46,17 +47,17 @@ impl Default for Rewrites {
 }
 
 impl Rewrites {
-    /// Whether one is being made.
+    /// Returns true if a rewrite is in progress.
     pub fn is_running(&self) -> bool {
         self.began.is_some()
     }
 
-    /// Seconds since the one that is being made was begun.
+    /// Returns the seconds since the running rewrite started.
     pub fn running_s(&self, now: Now) -> Option<i64> {
         self.began.map(|began| now.seconds_since(began))
     }
 
-    /// One begins.
+    /// Records the start of a rewrite.
     pub fn begin(&mut self, now: Now) {
         self.scheduled = false;
         self.doubted = false;
@@ -65,18 +66,18 @@ impl Rewrites {
         self.count += 1;
     }
 
-    /// None is to be made, or to be ended, any more.
+    /// Cancels any scheduled or running rewrite.
     pub fn give_up(&mut self) {
         self.scheduled = false;
         self.began = None;
     }
 
-    /// Have one made because the files may lack something.
+    /// Requests a rewrite because the files may be missing data.
     pub fn doubt(&mut self) {
         self.doubted = true;
     }
 
-    /// Whether an automatic one may be tried, after those that failed.
+    /// Returns true if the backoff after failed rewrites has elapsed, so an automatic rewrite may start.
     pub fn may_try(&self, now: Now) -> bool {
         let delay_s = match self.failures {
             0 => return true,
@@ -89,7 +90,7 @@ impl Rewrites {
         now.seconds_since(self.last_began) >= delay_s
     }
 
-    /// The one that was being made is over.
+    /// Records the outcome of the running rewrite.
     pub fn end(&mut self, succeeded: bool, now: Now) {
         self.last_duration_s = self.running_s(now);
         self.began = None;

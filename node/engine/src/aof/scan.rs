@@ -1,31 +1,31 @@
-//! Reading the commands of a file without running them.
+//! Scans the commands of an AOF file without executing them.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 
 use super::reader::{CommandReader, ReplayError};
 
-/// Bytes read at once.
+/// The size of each read.
 const READ_BYTES: u64 = 256 << 10;
 
-/// What has been read of a file.
+/// The state of a scan over one file.
 pub(super) struct Scan {
     reader: CommandReader,
-    /// Where the MULTI begins whose EXEC has not come.
+    /// The file offset of the `MULTI` of the open transaction.
     transaction: Option<u64>,
     pub commands: u64,
 }
 
 impl Scan {
-    /// Begin with the byte at `offset` of the file.
+    /// Creates a scan that starts at file offset `offset`.
     pub fn new(offset: u64) -> Self {
         Self { reader: CommandReader::new(offset), transaction: None, commands: 0 }
     }
 
-    /// Read the file from there to its end, or to what is no command.
+    /// Reads to the end of the file or to the first malformed command, which is reported in the inner result.
     ///
     /// # Errors
-    /// It can't be read. What is no command is the result.
+    /// Fails if the file cannot be read.
     pub fn read(&mut self, file: &mut File) -> io::Result<Result<(), ReplayError>> {
         file.seek(SeekFrom::Start(self.reader.offset()))?;
         let mut buffer = Vec::with_capacity(READ_BYTES as usize);
@@ -57,17 +57,18 @@ impl Scan {
         })
     }
 
-    /// Where the last whole command ends, or the transaction begins that does not end.
+    /// Returns the end of the last complete command, or the start of the unfinished transaction if there is
+    /// one.
     pub fn valid_bytes(&self) -> u64 {
         self.transaction.unwrap_or(self.reader.offset())
     }
 
-    /// Whether the file ends with a whole command outside of transactions.
+    /// Returns true if the file ends with a complete command and no open transaction.
     pub fn is_whole(&self) -> bool {
         self.transaction.is_none() && !self.reader.is_halfway()
     }
 
-    /// What is known of the commands' time and place.
+    /// Returns the reader, which tracks timestamps and the replication position.
     pub fn reader(&self) -> &CommandReader {
         &self.reader
     }

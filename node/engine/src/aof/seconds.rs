@@ -1,6 +1,7 @@
-//! When what is appended was done: a line for each second (`aof-timestamp-enabled`), so that a file can be cut at a moment.
+//! Timestamp annotations (`aof-timestamp-enabled`): one line per second, so that a file can be truncated to a
+//! point in time.
 
-/// The second that the stream is in, if the file is to say so.
+/// The current timestamp, if timestamps are enabled, and whether it has been written to the current file.
 #[derive(Debug, Default)]
 pub(super) struct Seconds {
     unix_s: Option<i64>,
@@ -8,34 +9,34 @@ pub(super) struct Seconds {
 }
 
 impl Seconds {
-    /// Whether what comes now is of a later second than what came before. A clock that was set back changes nothing until
-    /// it has caught up: lines never go back.
+    /// Returns true if `unix_s` is later than the current timestamp. Timestamps never decrease: if the clock
+    /// is set back, no new one is written until it has caught up.
     #[inline]
     pub fn is_over(&self, unix_s: i64) -> bool {
         self.unix_s.is_none_or(|present_s| present_s < unix_s)
     }
 
-    /// What comes from now on is of this second.
+    /// Sets the timestamp for subsequent commands.
     pub fn begin(&mut self, unix_s: i64) {
         *self = Self { unix_s: Some(unix_s), is_written: false };
     }
 
-    /// What comes from now on stands in a file that does not have the second yet.
+    /// Marks the timestamp as unwritten, because a new file has been started.
     pub fn begin_file(&mut self) {
         self.is_written = false;
     }
 
-    /// Say no more.
+    /// Disables timestamps.
     pub fn stop(&mut self) {
         *self = Self::default();
     }
 
-    /// The line that the next piece of the file begins with, if it needs one.
+    /// Returns the annotation to write before the next chunk, unless it has already been written.
     pub fn take_line(&mut self) -> Option<String> {
         if std::mem::replace(&mut self.is_written, true) { None } else { self.line() }
     }
 
-    /// The line of the current second.
+    /// Returns the annotation for the current timestamp.
     pub fn line(&self) -> Option<String> {
         self.unix_s.map(|unix_s| format!("#TS:{unix_s}\r\n"))
     }

@@ -1,4 +1,4 @@
-//! The append-only file, as the data thread sees it.
+//! The data thread's side of the AOF.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -20,74 +20,77 @@ use crate::config::Fsync;
 use crate::rdb::write::ReplicationInfo;
 use crate::replication::{Log, write_command};
 
-/// How long, and how much of, the stream is gathered before the thread is woken for it, unless a client waits.
+/// The stream is batched for at most this long, or up to this size, before the writer thread is woken. There
+/// is no batching if replies wait for the fsync.
 const GATHERED_US: u64 = 1_000;
 const GATHERED_BYTES: u64 = 256 << 10;
-/// Bytes of the stream after which a file says the place again, so that it is found in the end of the file.
+/// A position marker is repeated after this many stream bytes, so that one can always be found near the end
+/// of the file.
 pub(super) const MARK_EVERY_BYTES: u64 = 16 << 20;
-/// Bytes that may wait for the disk before the data thread does.
+/// Backpressure threshold: the data thread blocks while more bytes than this await the writer.
 const WAITING_BYTES_MAX: u64 = 64 << 20;
 
-/// The append-only file: off, or with a thread that writes it.
+/// The data thread's handle to the AOF. It owns the writer thread while the AOF is enabled.
 #[derive(Debug, Default)]
 pub struct Aof {
     thread: Option<AofThread>,
-    /// Readable when the thread has something to be looked at; the same for all threads, one after the other.
+    /// An eventfd that becomes readable when a background thread has an event or progress to report.
+    /// Successive threads share it.
     wake: Option<Arc<OwnedFd>>,
     fsync: Fsync,
-    /// Offset in the stream up to which the thread has been given it.
+    /// The stream offset up to which data has been passed to the writer thread.
     handed: u64,
-    /// Since when something may wait to be handed over, on the monotonic clock in microseconds.
+    /// The start of the current batch, in microseconds on the monotonic clock.
     gathered_since_us: u64,
-    /// Whether the thread was ordered not to sync, because an image is being written (`no-appendfsync-on-rewrite`).
+    /// True while fsync is suspended because a snapshot is being written (`no-appendfsync-on-rewrite`).
     spares_disk: bool,
-    /// Nothing on the disk can be loaded until the first rewrite is over.
+    /// True until the first rewrite completes. The files on disk cannot be loaded before then.
     beginning: bool,
     pub(super) seconds: Seconds,
-    /// The place that the file has said last.
+    /// The replication position in the latest position marker.
     said: Option<ReplicationInfo>,
-    /// What is done with a finished image.
+    /// The background task that post-processes a finished snapshot.
     pub(super) task: Option<Task>,
     pub rewrites: Rewrites,
 }
 
-/// Figures of the files.
+/// AOF statistics for `INFO`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sizes {
-    /// Bytes of all files, and what they had after the last rewrite or at the start.
+    /// The total size of all files, and the size of the base after the last rewrite or at startup.
     pub current_bytes: u64,
     pub base_bytes: u64,
-    /// Bytes that were handed over and are not written yet.
+    /// Bytes that were passed to the writer thread but are not written yet.
     pub waiting_bytes: u64,
     pub syncing: bool,
     pub delayed_syncs: u64,
 }
 
 impl Aof {
-    /// Whether there is one.
+    /// Returns true if the AOF is enabled.
     #[inline]
     pub fn is_on(&self) -> bool {
         self.thread.is_some()
     }
 
-    /// Whether all data is in the files, as far as the thread has been given it.
+    /// Returns true if the files hold the complete dataset, up to the offset passed to the writer thread.
     pub fn can_be_loaded(&self) -> bool {
         self.is_on() && !self.beginning
     }
 
-    /// Offset up to which the files last, if they can be loaded.
+    /// Returns the offset up to which the files are durable, or `None` if they cannot be loaded.
     pub fn loadable_offset(&self) -> Option<u64> {
         self.can_be_loaded().then(|| self.synced_offset())
     }
 
-    /// Begin to append the stream, which is at `offset`: to the files that were loaded, or `anew` to files that replace
-    /// them when the first rewrite is over.
+    /// Starts appending the stream from `offset` to the files that were loaded. With `anew`, appends to new
+    /// files instead, which replace the old ones when the first rewrite completes.
     ///
     /// # Errors
-    /// The files can't be opened.
+    /// Fails if the files cannot be opened.
     pub fn begin(&mut self, directory: Directory, anew: bool, fsync: Fsync, offset: u64) -> io::Result<()> {
         self.thread = None;
-        // The manifest is one thread's at a time.
+        // Only one thread at a time may modify the manifest.
         self.stop_task();
         let wake = self.waker()?;
         let base = directory.manifest().base.as_ref().map(|file| directory.path_of(&file.name));
@@ -101,7 +104,7 @@ impl Aof {
         Ok(())
     }
 
-    /// What is readable when there is something to be looked at.
+    /// Returns the eventfd through which background threads wake the data thread, creating it on first use.
     pub(super) fn waker(&mut self) -> io::Result<Arc<OwnedFd>> {
         let wake = match self.wake.take() {
             Some(wake) => wake,
@@ -110,7 +113,8 @@ impl Aof {
         Ok(self.wake.insert(wake).clone())
     }
 
-    /// Write and sync what there is, and stop; `place` is where the data stands, for the next start.
+    /// Flushes and fsyncs the stream, then stops the writer thread. `place` is recorded as the replication
+    /// position for the next startup.
     pub fn end(&mut self, log: &Log, place: ReplicationInfo) {
         self.hand_over(log);
         let is_followed = place.is_followed;
@@ -123,8 +127,8 @@ impl Aof {
         self.beginning = false;
     }
 
-    /// Whether it is time to give the thread what the stream has gained. Waking it for each batch of requests would take
-    /// as long as running them.
+    /// Returns true if the batched stream data should now be passed to the writer thread. Waking that thread
+    /// for every batch of requests would cost as much as executing them.
     #[inline]
     pub fn is_hand_over_due(&mut self, log: &Log, now_us: u64) -> bool {
         let gained = log.end() - self.handed;
@@ -138,13 +142,14 @@ impl Aof {
         due
     }
 
-    /// When that will be at the latest, on the monotonic clock; `None` while nothing is gathered.
+    /// Returns the monotonic deadline for passing the batch to the writer thread, or `None` if the batch is
+    /// empty.
     #[inline]
     pub fn hand_over_due_us(&self, log: &Log) -> Option<u64> {
         (self.is_on() && log.end() > self.handed).then_some(self.gathered_since_us + GATHERED_US)
     }
 
-    /// Give the thread what the stream has gained.
+    /// Passes all new stream data to the writer thread.
     #[inline]
     pub fn hand_over(&mut self, log: &Log) {
         if let Some(thread) = &self.thread
@@ -152,7 +157,7 @@ impl Aof {
         {
             let end = log.end();
             if !log.reaches(self.handed) {
-                // Whoever has dropped that was wrong to. An image makes up for it.
+                // The log was trimmed too early, which is a bug. A rewrite restores the missing data.
                 self.rewrites.doubt();
             }
             let mut bytes = self.seconds.take_line().map(String::into_bytes).unwrap_or_default();
@@ -166,13 +171,13 @@ impl Aof {
             }
             thread.send(Order::Append { bytes, end });
             self.handed = end;
-            // Whoever writes faster than the disk does so at the disk's pace from here on. While nothing can be
-            // written, no client may change anything either.
+            // Backpressure: block while more than `WAITING_BYTES_MAX` await the writer. The wait ends if the
+            // writer fails, because client writes are rejected in that state anyway.
             thread.progress.wait_written(end.saturating_sub(WAITING_BYTES_MAX));
         }
     }
 
-    /// Write and sync what there is, as far as that is possible.
+    /// Blocks until the whole stream is written and fsynced, or the writer has failed.
     pub fn drain(&mut self, log: &Log) {
         self.hand_over(log);
         if let Some(thread) = &self.thread {
@@ -181,28 +186,28 @@ impl Aof {
         }
     }
 
-    /// Have the file say when what comes next was done, if that is another second than before.
+    /// Sets the timestamp annotation for subsequent commands, if the second has changed.
     #[inline]
     pub fn set_timestamp(&mut self, log: &Log, unix_s: i64) {
         if self.is_on() && self.seconds.is_over(unix_s) {
-            // What was done before stands before the line.
+            // Earlier commands must precede the new annotation.
             self.hand_over(log);
             self.seconds.begin(unix_s);
         }
     }
 
-    /// Write no more timestamps.
+    /// Stops writing timestamp annotations.
     pub fn stop_timestamps(&mut self) {
         self.seconds.stop();
     }
 
-    /// Offset up to which the log is no longer needed here.
+    /// Returns the offset before which the AOF no longer needs the log.
     #[inline]
     pub fn position(&self) -> Option<u64> {
         self.thread.as_ref().map(|_| self.handed)
     }
 
-    /// Follow the setting.
+    /// Applies a new `appendfsync` policy.
     pub fn set_fsync(&mut self, fsync: Fsync) {
         if self.fsync != fsync {
             self.fsync = fsync;
@@ -210,7 +215,7 @@ impl Aof {
         }
     }
 
-    /// Leave syncs out from now on, or no longer.
+    /// Suspends or resumes fsync (`no-appendfsync-on-rewrite`).
     #[inline]
     pub fn spare_disk(&mut self, spare: bool) {
         if self.spares_disk != spare {
@@ -219,34 +224,34 @@ impl Aof {
         }
     }
 
-    /// Whether a write is to be answered only when it lasts.
+    /// Returns true under `appendfsync always`: replies to writes wait for the fsync.
     #[inline]
     pub fn defers_replies(&self) -> bool {
         self.thread.is_some() && self.fsync == Fsync::Always
     }
 
-    /// Up to where replies need not wait for the disk.
+    /// Returns the offset up to which replies may be sent without waiting for an fsync.
     pub fn durable_offset(&self) -> u64 {
         if self.defers_replies() { self.synced_offset() } else { u64::MAX }
     }
 
-    /// Up to where the stream lasts; 0 without an append-only file.
+    /// Returns the offset up to which the stream has been fsynced, or 0 if the AOF is disabled.
     pub fn synced_offset(&self) -> u64 {
         self.progress().map_or(0, |progress| progress.synced.load(Ordering::Acquire))
     }
 
-    /// Why nothing can be written, if that is so.
+    /// Returns the error message if the AOF is currently unwritable.
     #[inline]
     pub fn failure(&self) -> Option<String> {
         self.progress()?.failure()
     }
 
-    /// The descriptor that is readable when there is something to be looked at.
+    /// Returns the eventfd that becomes readable when a background thread has something to report.
     pub fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.wake.as_ref().map(|wake| wake.as_fd())
     }
 
-    /// What INFO shows of the files.
+    /// Returns the AOF statistics for `INFO`.
     pub fn sizes(&self) -> Sizes {
         let Some(progress) = self.progress() else { return Sizes::default() };
         Sizes {
@@ -258,13 +263,14 @@ impl Aof {
         }
     }
 
-    /// Bytes of the stream that are not in the files yet, handed over or not.
+    /// Returns the number of stream bytes that are not yet written, including those not yet passed to the
+    /// writer thread.
     pub fn unwritten_bytes(&self, log: &Log) -> u64 {
         self.progress()
             .map_or(0, |progress| log.end().saturating_sub(progress.written.load(Ordering::Relaxed)))
     }
 
-    /// Whether the first rewrite is not over yet.
+    /// Returns true until the first rewrite has completed.
     pub fn is_beginning(&self) -> bool {
         self.beginning
     }
@@ -279,7 +285,7 @@ impl Aof {
         }
     }
 
-    /// The rewrite that was being made has come to nothing.
+    /// Records that the running rewrite failed, and discards its temporary base.
     pub fn give_up_rewrite(&mut self, now: Now) {
         self.send(Order::GiveUp);
         self.rewrites.end(false, now);
@@ -298,7 +304,7 @@ impl Aof {
         self.thread.as_ref().map(|thread| thread.temporary_base.clone())
     }
 
-    /// Go on in a new file, from here on, as [`Self::begin_file`] has it.
+    /// Rotates to a new incremental file and writes its header with [`Self::begin_file`].
     pub fn switch(&mut self, log: &Log, place: ReplicationInfo, db: Option<usize>) {
         self.hand_over(log);
         self.send(Order::Switch);
@@ -306,8 +312,8 @@ impl Aof {
         self.begin_file(place, db);
     }
 
-    /// Have the file say where the data stands, and select `db`, the database that the stream has selected by now: a
-    /// reader of only what follows does not know.
+    /// Writes a position marker and a `SELECT` of `db`, the stream's current database, so that the following
+    /// commands can be replayed without the earlier ones.
     pub fn begin_file(&mut self, place: ReplicationInfo, db: Option<usize>) {
         let (mut bytes, mut selection) = (Vec::new(), Vec::new());
         if let Some(db) = db {
@@ -321,7 +327,7 @@ impl Aof {
         self.send(Order::Claim);
     }
 
-    /// Have the file say that the data has another place from here on.
+    /// Writes a marker that sets a new replication position for the following commands.
     pub fn say_place(&mut self, place: ReplicationInfo) {
         let bytes = Mark { place: place.clone(), skipped_bytes: 0 }.write();
         self.said = Some(place);

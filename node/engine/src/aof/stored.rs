@@ -1,4 +1,5 @@
-//! Where the data stands that files hold, found without loading them: to choose among them at the start.
+//! Finds the replication position of RDB and AOF files without loading them, so that startup can choose the
+//! most recent data.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
@@ -18,37 +19,38 @@ use crate::rdb::read::{LoadOptions, Loader};
 use crate::rdb::write::ReplicationInfo;
 use crate::replication::place_of;
 
-/// Bytes of an image that have all that it says of itself.
+/// The length of the RDB prefix that contains all header fields.
 const HEADER_BYTES: u64 = 4 << 10;
-/// Bytes that are searched at once for a line about the place, from the end.
+/// The block size for the backward search for a position marker.
 const SEARCHED_BYTES: u64 = 1 << 20;
-/// What such lines begin with. The second ends a file in order, and lacks the version.
+/// The prefixes of position markers. `#REPL:` is written at a clean shutdown and has no version field.
 const LINES: [&[u8]; 2] = [PLACE_LINE, b"#REPL:"];
 const PLACE_LINE: &[u8] = b"#PLACE:";
-/// Lines that turn out to be a part of a value before the search is given up.
+/// The search is abandoned after this many matches that turn out to be inside a value.
 const FALSE_LINES_MAX: usize = 16;
 
-/// Where the data stands that an image has, if it says so.
+/// Returns the replication position in an RDB file's header, if it has one.
 ///
 /// # Errors
-/// The system's.
+/// Returns any I/O error.
 pub fn place_of_image(path: &Path) -> io::Result<Option<ReplicationInfo>> {
     let mut header = Vec::new();
     File::open(path)?.take(HEADER_BYTES).read_to_end(&mut header)?;
     let config = Config::default();
     let (mut loader, mut keyspace) =
         (Loader::new(LoadOptions::of(&config, i64::MIN)), Keyspace::new(random_seeds(), 1));
-    // The keys behind the header may be of databases that are not here, or damaged.
+    // Ignore errors: the keys after the header may be corrupt or belong to databases that this scratch
+    // keyspace lacks.
     let _ = loader.feed(&header, &mut keyspace);
     loader.abandon(&mut keyspace);
     Ok(place_of(&loader))
 }
 
-/// Where the data stands that the files of an append-only file lead to, if that is known. `is_ours`: nobody else has
-/// appended to them.
+/// Returns the replication position at the end of an AOF's files, if known. `is_ours` means that no other
+/// server has appended to them.
 ///
 /// # Errors
-/// The system's.
+/// Returns any I/O error.
 pub fn place_of_files(files: &[PathBuf], is_ours: bool) -> io::Result<Option<ReplicationInfo>> {
     for path in files.iter().rev() {
         let mut file = File::open(path)?;
@@ -67,24 +69,27 @@ pub fn place_of_files(files: &[PathBuf], is_ours: bool) -> io::Result<Option<Rep
     Ok(None)
 }
 
-/// The last line about the place, and what follows it, give the place: [`Aof`](super::Aof) writes one every few megabytes.
+/// Computes the position from the last marker and the commands after it. [`Aof`](super::Aof) writes a marker
+/// every 16 MiB, which bounds the scan.
 fn place_at_end(
     path: &Path,
     file: &mut File,
     length: u64,
     is_ours: bool,
 ) -> io::Result<Option<ReplicationInfo>> {
-    // What others have appended to counts only if a line about the place ends it.
+    // If another server may have appended, only a marker at the very end can be trusted.
     let from = if is_ours { 0 } else { length.saturating_sub(SEARCHED_BYTES) };
     let mut before = length;
     for _ in 0..FALSE_LINES_MAX {
         let Some(last) = last_line(file, &LINES, from, before)? else { return Ok(None) };
-        // What was there before the end says which version of the shard's entry the data is of.
+        // An end marker has no version of the shard's cluster map entry, so scan from the preceding `#PLACE`
+        // marker.
         let near = last.saturating_sub(2 * MARK_EVERY_BYTES).max(from);
         let start = last_line(file, &[PLACE_LINE], near, before)?.unwrap_or(last);
         let mut scan = Scan::new(start);
         let result = scan.read(file)?;
-        // In the middle of a value it would not be a command that follows; the last line may be cut off itself.
+        // A match inside a value is not followed by valid commands. A torn tail is acceptable, even within
+        // the last marker.
         let is_line = result.is_ok() || scan.reader().is_cut_off(path)?;
         if let Some(place) =
             scan.reader().position().place_at(scan.valid_bytes(), is_ours).filter(|_| is_line)
@@ -96,13 +101,13 @@ fn place_at_end(
     Ok(None)
 }
 
-/// Where the last line begins that begins with one of these words and stands between these offsets.
+/// Returns the offset of the last occurrence of any prefix in `words` between `from` and `before`.
 fn last_line(file: &File, words: &[&[u8]], from: u64, before: u64) -> io::Result<Option<u64>> {
     let longest = words.iter().map(|line| line.len() as u64).max().unwrap_or(0);
     let mut end = before;
     while end > from {
         let start = end.saturating_sub(SEARCHED_BYTES).max(from);
-        // One may begin here and go on behind.
+        // Overlap the blocks, because a match may straddle the boundary.
         let mut block = vec![0; ((end + longest).min(before) - start) as usize];
         file.read_exact_at(&mut block, start)?;
         let found = words.iter().filter_map(|line| memmem::rfind(&block, line)).max();
@@ -114,19 +119,19 @@ fn last_line(file: &File, words: &[&[u8]], from: u64, before: u64) -> io::Result
     Ok(None)
 }
 
-/// An append-only file that is there.
+/// An existing AOF on disk.
 #[derive(Debug)]
 pub struct Stored {
     pub files: Vec<PathBuf>,
-    /// Where its data stands, if that is known.
+    /// The replication position at the end of the AOF, if known.
     pub place: Option<ReplicationInfo>,
 }
 
 impl Stored {
-    /// Look for one without loading it; `None`: there is none, or nothing was ever stored in it.
+    /// Locates the AOF without loading it. Returns `None` if it does not exist or has never held data.
     ///
     /// # Errors
-    /// A file can't be read.
+    /// Fails if a file cannot be read.
     pub fn find(config: &Config) -> io::Result<Option<Self>> {
         let location = place(config);
         let old = location.dir.join(&location.prefix);
@@ -141,12 +146,13 @@ impl Stored {
                 Some(place) => place.offset == 0,
                 None => files.iter().all(|path| path.metadata().is_ok_and(|data| data.len() == 0)),
             };
-        // One whose manifest is damaged has no files, and is not to be passed over without a word.
+        // A corrupt manifest yields no files. Report that AOF as existing, so that it is not silently
+        // ignored.
         Ok((!is_empty || files.is_empty()).then_some(Self { files, place }))
     }
 }
 
-/// Where the files are.
+/// Returns the configured AOF paths.
 pub fn place(config: &Config) -> Place {
     Place {
         dir: config.directory().to_owned(),
@@ -156,15 +162,15 @@ pub fn place(config: &Config) -> Place {
     }
 }
 
-/// What an RDB image begins with.
+/// The magic strings that an RDB snapshot can start with.
 const MAGIC: [&[u8]; 3] = [b"REDIS", b"VALKEY", opcode::PACKED_MAGIC];
 
-/// Whether a file that begins so begins with an image.
+/// Returns true if `bytes` starts with an RDB magic string.
 pub fn begins_with_image(bytes: &[u8]) -> bool {
     MAGIC.iter().any(|magic| bytes.starts_with(magic))
 }
 
-/// Cut a file, for good; the length that it had.
+/// Truncates a file to `length` and fsyncs it. Returns the previous length.
 pub fn cut(path: &Path, length: u64) -> io::Result<u64> {
     let file = OpenOptions::new().write(true).open(path)?;
     let before = file.metadata()?.len();

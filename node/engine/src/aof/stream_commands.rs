@@ -1,4 +1,4 @@
-//! The commands that make a stream, with its groups and what their consumers have not acknowledged.
+//! Serializes a stream as commands, including its consumer groups and their pending entries.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use super::value_commands::{PART_MEMBERS, command};
 use crate::collections::stream::{Entry, Group, Memory, Producers, Stream, StreamId};
 use crate::replication::{write_word, write_words_count};
 
-/// Writes them part by part.
+/// Writes the commands for a stream incrementally.
 ///
-/// An entry that was deleted may be pending still, and only one that is there can be claimed. So deleted ones are added as well,
-/// and go when the consumers have them.
+/// A deleted entry can still be pending, but `XCLAIM` only claims entries that exist. Such entries are
+/// therefore added as placeholders, and deleted again after they have been claimed.
 #[derive(Debug, Default)]
 pub(super) struct StreamWriter {
     next: Part,
@@ -18,22 +18,22 @@ pub(super) struct StreamWriter {
     for_import: bool,
 }
 
-/// What is to be written next.
+/// The next phase to write, with its cursor.
 #[derive(Debug)]
 enum Part {
-    /// The entries from one on.
+    /// The entries, starting at this ID.
     Entries(StreamId),
-    /// What is known of the stream beside its entries.
+    /// The stream's metadata (`XSETID`).
     Facts,
-    /// A consumer group from a consumer on, and of that one the pending entries from one on.
+    /// A consumer group, starting at consumer `consumer` and at that consumer's pending entry `from`.
     Group {
         group: usize,
         consumer: usize,
         from: StreamId,
     },
-    /// The end of deleted entries from one on.
+    /// The deletion of placeholder entries, starting at this ID.
     Deleted(StreamId),
-    /// Who has added which entries: those behind this one.
+    /// The idempotent-producer records, starting after this one.
     Producers(Option<(StreamId, Arc<[u8]>)>),
     End,
 }
@@ -47,22 +47,22 @@ impl Default for Part {
 const FIRST_GROUP: Part = Part::Group { group: 0, consumer: 0, from: StreamId::MIN };
 
 impl StreamWriter {
-    /// The same, which tells another node of the cluster also when consumers were seen.
+    /// Creates a writer for slot migration, which also transfers the consumers' seen and active times.
     pub fn for_import() -> Self {
         Self { for_import: true, ..Self::default() }
     }
 
-    /// Begin with another stream.
+    /// Resets the writer for the next stream.
     pub fn begin(&mut self) {
         (self.next, self.has_deleted) = (Part::default(), false);
     }
 
-    /// Write another part; true when that was the last.
+    /// Writes the next batch of commands. Returns true when the stream is complete.
     pub fn step(&mut self, out: &mut Vec<u8>, key: &[u8], stream: &Stream) -> bool {
         self.next = match std::mem::replace(&mut self.next, Part::End) {
             Part::Entries(from) => match self.write_entries(out, key, stream, from) {
                 Some(next) => Part::Entries(next),
-                // Deleting changes the facts.
+                // Deleting placeholders changes the metadata, so it is written afterwards.
                 None if self.has_deleted => FIRST_GROUP,
                 None => Part::Facts,
             },
@@ -88,7 +88,7 @@ impl StreamWriter {
         matches!(self.next, Part::End)
     }
 
-    /// Write entries from one on; the one to go on from.
+    /// Writes a batch of entries starting at `from`. Returns the ID to resume from, if any.
     fn write_entries(
         &mut self,
         out: &mut Vec<u8>,
@@ -110,8 +110,8 @@ impl StreamWriter {
         })
     }
 
-    /// Write a group from a consumer on, and of that one the pending entries from one on; `names` are the key's and the
-    /// group's.
+    /// Writes a batch of a group, starting at consumer `consumer` and its pending entry `from`. `names` holds
+    /// the key and the group name.
     fn write_group(
         &self,
         out: &mut Vec<u8>,
@@ -146,7 +146,7 @@ impl StreamWriter {
             Some(next) => Part::Group { group: index, consumer, from: next },
             None => {
                 if self.for_import {
-                    // Claiming was no sign of life.
+                    // `XCLAIM` overwrote the consumer's seen and active times, so restore them.
                     let (seen, active) =
                         (found.seen_ms.to_string(), found.active_ms.unwrap_or(-1).to_string());
                     let times: [&[u8]; 3] = [found.name(), seen.as_bytes(), active.as_bytes()];
@@ -158,7 +158,7 @@ impl StreamWriter {
     }
 }
 
-/// Write what consumers have given back, in that order.
+/// Writes the entries that consumers have released (`XNACK`), in the order of their release.
 fn write_released(out: &mut Vec<u8>, names: &[&[u8]], group: &Group) {
     let released = group.released();
     let alike = released.chunk_by(|(_, one), (_, other)| one == other);
@@ -172,14 +172,15 @@ fn write_released(out: &mut Vec<u8>, names: &[&[u8]], group: &Group) {
     }
 }
 
-/// Visit entries from one on, and in their places those that are pending though they were deleted; the one to go on from.
+/// Visits a batch of entries in ID order, starting at `from`. Deleted entries that are still pending are
+/// visited as `None`. Returns the ID to resume from, if any.
 fn visit_entries(
     stream: &Stream,
     from: StreamId,
     mut visit: impl FnMut(StreamId, Option<Entry<'_>>),
 ) -> Option<StreamId> {
     let pending = stream.groups.iter().flat_map(|(_, group)| {
-        // One more than can be visited: the one to go on from.
+        // Take one extra ID, which becomes the resume cursor.
         group.pending_range(from..).take(PART_MEMBERS + 1).map(|(id, _)| id)
     });
     let mut pending: BTreeSet<StreamId> = pending.collect();
@@ -192,10 +193,11 @@ fn visit_entries(
     entries.peek().map(|entry| entry.id).into_iter().chain(pending.first().copied()).min()
 }
 
-/// Delete again what is there only to be claimed, from one on; the one to go on from.
+/// Deletes a batch of placeholder entries starting at `from`. Returns the ID to resume from, if any.
 fn write_deletions(out: &mut Vec<u8>, key: &[u8], stream: &Stream, from: StreamId) -> Option<StreamId> {
     if from == StreamId::MIN {
-        // These may have been trimmed, which is not the same as deleted: the stream remembers the highest of those.
+        // Placeholders before the first entry may have been trimmed. Use `XTRIM`, because `XDEL` would raise
+        // the max deleted ID.
         if stream.log.is_empty() {
             command(out, &[b"XTRIM", key, b"MAXLEN", b"0"]);
             return None;
@@ -214,7 +216,7 @@ fn write_deletions(out: &mut Vec<u8>, key: &[u8], stream: &Stream, from: StreamI
 fn write_facts(out: &mut Vec<u8>, key: &[u8], stream: &Stream, is_there: bool) {
     let log = &stream.log;
     if log.is_empty() && !is_there {
-        // An entry that goes at once leaves an empty stream.
+        // Create an empty stream by adding an entry that is trimmed immediately.
         command(out, &[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"]);
     }
     let (last, deleted) = (log.last_id.to_string(), log.max_deleted_id.to_string());
@@ -223,12 +225,12 @@ fn write_facts(out: &mut Vec<u8>, key: &[u8], stream: &Stream, is_there: bool) {
     command(out, &[&[b"XSETID", key, last.as_bytes()], facts.as_slice()].concat());
 }
 
-/// The names of a key and a group with what stands before and behind them.
+/// Builds a command's arguments: `first`, then `names` (key and group), then `last`.
 fn around<'a>(names: &[&'a [u8]], first: &[&'a [u8]], last: &[&'a [u8]]) -> Vec<&'a [u8]> {
     [first, names, last].concat()
 }
 
-/// Write who has added which entries, behind one of them.
+/// Writes a batch of idempotent-producer records, starting after `after`.
 fn write_producers(
     out: &mut Vec<u8>,
     key: &[u8],
@@ -244,7 +246,7 @@ fn write_producers(
     }
     let mut last = None;
     for (id, producer, own_id) in producers.known_after(after.as_ref()).take(PART_MEMBERS) {
-        // Redis takes no entry that is gone.
+        // Redis rejects records for entries that no longer exist.
         if knows_gone || stream.log.contains(id) {
             command(out, &[b"XIDMPRECORD", key, producer, own_id, id.to_string().as_bytes()]);
         }

@@ -1,16 +1,16 @@
-//! The end of a file that is appended to: whole pieces or nothing.
+//! All-or-nothing appends to a file.
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-/// A file, as far as appending needs one.
+/// The file operations that appending needs. Tests substitute a fake disk.
 pub(super) trait Target: Send {
-    /// Write some of the bytes at an offset; how many.
+    /// Writes at `offset` and returns the number of bytes written, which may be fewer than requested.
     fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<usize>;
-    /// Have what was written last.
+    /// Makes all written bytes durable (`fdatasync`).
     fn sync(&mut self) -> io::Result<()>;
-    /// Cut what lies behind an offset.
+    /// Truncates the file to `length`.
     fn truncate(&mut self, length: u64) -> io::Result<()>;
 }
 
@@ -28,36 +28,35 @@ impl Target for File {
     }
 }
 
-/// A file that is appended to.
+/// An open file that supports all-or-nothing appends.
 pub(super) struct Tail {
     target: Box<dyn Target>,
     length: u64,
-    /// Bytes known to last.
+    /// Length of the prefix that is known to be durable.
     synced: u64,
-    /// A part of a piece lies behind the end, and could not be cut yet.
+    /// The file has invalid bytes beyond `length`, which must be truncated before the next append.
     torn: bool,
 }
 
 impl Tail {
-    /// Append behind the first `length` bytes, which last.
+    /// Wraps a file whose first `length` bytes are already durable.
     pub fn new(target: Box<dyn Target>, length: u64) -> Self {
         Self { target, length, synced: length, torn: false }
     }
 
-    /// Length of the file in bytes.
     pub fn len(&self) -> u64 {
         self.length
     }
 
-    /// Whether there is something that is not known to last.
+    /// Returns true if some bytes have not been fsynced.
     pub fn is_dirty(&self) -> bool {
         self.synced < self.length
     }
 
-    /// Append a piece; if it does not go in whole, what did is cut away again.
+    /// Appends `bytes`. A partial write is rolled back by truncating the file.
     ///
     /// # Errors
-    /// The system's.
+    /// Returns any I/O error.
     pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.torn {
             self.target.truncate(self.length)?;
@@ -81,11 +80,11 @@ impl Tail {
         Ok(())
     }
 
-    /// Have everything last.
+    /// Makes all appended bytes durable.
     ///
     /// # Errors
-    /// The system's. What was not synced before is not known to be on the disk, and a later sync that succeeds does not
-    /// change that: the system forgets what it failed to write. See [`Tail::cut_unsynced`].
+    /// Returns any I/O error. The unsynced bytes must then be treated as lost, even if a later fsync
+    /// succeeds, because the kernel discards pages that it failed to write. See [`Tail::cut_unsynced`].
     pub fn sync(&mut self) -> io::Result<()> {
         if self.is_dirty() {
             self.target.sync()?;
@@ -94,7 +93,7 @@ impl Tail {
         Ok(())
     }
 
-    /// Cut what is not known to last, so that it can be appended again.
+    /// Discards the bytes that are not known to be durable, so that they can be appended again.
     pub fn cut_unsynced(&mut self) {
         self.length = self.synced;
         self.torn = true;
@@ -107,16 +106,16 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// A disk that fails on demand.
+    /// A fake disk with fault injection.
     #[derive(Clone, Default)]
     pub struct Disk(Arc<Mutex<DiskState>>);
 
     #[derive(Default)]
     pub struct DiskState {
         pub bytes: Vec<u8>,
-        /// What would be there after a power cut.
+        /// The contents that would survive a power failure.
         pub lasting: Vec<u8>,
-        /// Bytes that fit.
+        /// The capacity in bytes, or `None` for unlimited.
         pub room: Option<usize>,
         pub sync_fails: bool,
         pub truncate_fails: bool,
@@ -136,7 +135,7 @@ pub(super) mod tests {
             disk.writes += 1;
             let offset = offset as usize;
             let fits = disk.room.map_or(bytes.len(), |room| room.saturating_sub(offset).min(bytes.len()));
-            // As a file system does: one byte at least, or the error.
+            // Like a real file system, write at least one byte or fail.
             if fits == 0 {
                 return Err(io::Error::from_raw_os_error(libc::ENOSPC));
             }
@@ -176,7 +175,7 @@ pub(super) mod tests {
         disk.state().truncate_fails = true;
         tail.append(b"second ").unwrap_err();
         assert_eq!(disk.state().bytes, b"first sec");
-        // Nothing goes behind the part that could not be cut.
+        // Appends must fail until the torn bytes have been truncated.
         disk.state().room = None;
         tail.append(b"third ").unwrap_err();
         disk.state().truncate_fails = false;

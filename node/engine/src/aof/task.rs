@@ -1,4 +1,5 @@
-//! What becomes of a finished image before it is the base, if that takes long: on a thread of its own.
+//! Runs slow post-processing of a finished snapshot on a background thread, before the snapshot becomes the
+//! AOF base.
 
 use std::fmt;
 use std::io;
@@ -15,7 +16,7 @@ use super::order::{Event, Order};
 use super::translate::translate;
 use crate::rdb::read::LoadOptions;
 
-/// Work on files that ends with an event. It is the only one at them until then.
+/// A background file operation that produces one [`Event`]. It has exclusive access to its files until then.
 pub(super) struct Task {
     is_over: Arc<AtomicBool>,
     is_unwanted: Arc<AtomicBool>,
@@ -23,11 +24,11 @@ pub(super) struct Task {
 }
 
 impl Task {
-    /// Begin with `work`, which looks at its argument now and then: true means that the result is no longer needed.
-    /// `wake` is readable when it is over.
+    /// Runs `work` on a new thread. `work` must poll its argument, which is a cancellation flag. `wake`
+    /// becomes readable when the work has finished.
     ///
     /// # Errors
-    /// The system refused a thread.
+    /// Fails if the thread cannot be spawned.
     pub fn begin(
         wake: Arc<OwnedFd>,
         work: impl FnOnce(&AtomicBool) -> Event + Send + 'static,
@@ -37,7 +38,7 @@ impl Task {
         let run = move || {
             let event = work(&unwanted);
             over.store(true, Ordering::Release);
-            // The eventfd is full only if it has not been read, and is readable then.
+            // The write fails only if the eventfd counter is full, in which case it is already readable.
             let _ = rustix::io::write(&*wake, &1u64.to_ne_bytes());
             event
         };
@@ -45,12 +46,12 @@ impl Task {
         Ok(Self { is_over, is_unwanted, thread })
     }
 
-    /// Whether [`Task::end`] gives an event without waiting.
+    /// Returns true if the work has finished, so [`Task::end`] will not block.
     pub fn is_over(&self) -> bool {
         self.is_over.load(Ordering::Acquire)
     }
 
-    /// What has come of it; what is not over is given up, which takes some milliseconds.
+    /// Joins the thread and returns its event. Unfinished work is cancelled, which takes a few milliseconds.
     pub fn end(self) -> Event {
         self.is_unwanted.store(true, Ordering::Relaxed);
         let panicked = |_| Event::Installed(Err(io::Error::other("the thread of the new base panicked")));
@@ -65,10 +66,11 @@ impl fmt::Debug for Task {
 }
 
 impl Aof {
-    /// Have a finished base take its place: beside the file that is appended to, or alone in `directory` if there is none.
+    /// Installs a finished base. If the AOF is enabled, the writer thread does so and keeps the current
+    /// incremental file. Otherwise a background task makes the base the only file in `directory`.
     ///
     /// # Errors
-    /// The system refused what it takes.
+    /// Fails if the thread or the eventfd cannot be created.
     pub fn install(&mut self, format: BaseFormat, directory: impl FnOnce() -> Directory) -> io::Result<()> {
         if self.is_on() {
             self.send(Order::Install(format));
@@ -85,10 +87,10 @@ impl Aof {
         Ok(())
     }
 
-    /// Have the finished image at `path` become a file of commands.
+    /// Starts converting the finished snapshot at `path` into a file of commands.
     ///
     /// # Errors
-    /// The system refused what it takes.
+    /// Fails if the thread or the eventfd cannot be created.
     pub fn translate(&mut self, path: PathBuf, options: LoadOptions, databases: usize) -> io::Result<()> {
         let (wake, line) = (self.waker()?, self.seconds.line());
         self.task = Some(Task::begin(wake, move |is_unwanted| {
@@ -97,7 +99,7 @@ impl Aof {
         Ok(())
     }
 
-    /// Give up what is done with a finished image, if that is so.
+    /// Cancels the background task, if there is one.
     pub fn stop_task(&mut self) {
         self.task.take().map(Task::end);
     }

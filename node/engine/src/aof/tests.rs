@@ -1,4 +1,4 @@
-//! Nodes that append and load: what was there before is there again.
+//! AOF round-trip tests: a node that restarts from its AOF has the same data as before.
 
 mod bases;
 
@@ -12,7 +12,7 @@ use crate::clients::SessionFlags;
 use crate::config::Config;
 use crate::testing::{Host, Node, Scratch};
 
-/// A node with an append-only file in a folder.
+/// Starts a node with the AOF enabled in `scratch`.
 fn node(scratch: &Scratch) -> Node {
     started(scratch, &[]).expect("its files are good")
 }
@@ -26,7 +26,7 @@ fn started(scratch: &Scratch, settings: &[(&str, &str)]) -> Result<Node, StartEr
     Ok(node)
 }
 
-/// Run commands, and have them appended; the length of the last file after each.
+/// Runs each command and flushes it to the AOF. Returns the length of the incremental file after each one.
 fn append(node: &mut Node, lines: &[&str]) -> Vec<u64> {
     lines
         .iter()
@@ -45,7 +45,7 @@ fn incremental(node: &Node, seq: usize) -> PathBuf {
     place.dir.join(place.folder).join(format!("appendonly.aof.{seq}.incr.aof"))
 }
 
-/// How far the files in a folder are, found without loading them.
+/// Returns the replication offset of the AOF in `scratch`, without loading it.
 fn stored_offset(scratch: &Scratch) -> Option<u64> {
     let mut config = Config::default();
     config.set_at_start([("dir", scratch.path().to_str().unwrap())]).unwrap();
@@ -53,7 +53,7 @@ fn stored_offset(scratch: &Scratch) -> Option<u64> {
     Some(place.offset as u64)
 }
 
-/// All keys with their values, as text.
+/// Returns a text dump of all keys, values and expiry times.
 fn state(node: &mut Node) -> String {
     let mut text = String::new();
     for db in [0, 1] {
@@ -134,20 +134,21 @@ fn cut_anywhere_the_file_holds_a_prefix_of_what_was_done() {
     first.core.stop_aof();
     let whole = fs::read(&path).unwrap();
     for length in (0..=whole.len()).rev() {
-        // A power cut may leave zeros where bytes were to be. Each start takes its time.
+        // A power failure can leave zeros in place of unwritten bytes. Test that only at every fifth length,
+        // because restarts are slow.
         for zeros in [0, 7].into_iter().take(if length % 5 == 0 { 2 } else { 1 }) {
             let mut bytes = whole[..length].to_vec();
             bytes.resize(length + zeros, 0);
             fs::write(&path, &bytes).unwrap();
             let index = states.partition_point(|(at, ..)| *at <= length as u64) - 1;
-            // A command may have selected the database of the next one.
+            // The offset may include the `SELECT` that precedes the next command.
             let next = states.get(index + 1).map_or(u64::MAX, |next| next.2);
             let offset = stored_offset(&scratch);
             let is_right = |offset| (states[index].2..next).contains(&offset);
             assert!(offset.map_or(index == 0, is_right), "{offset:?} cut at {length}");
             let mut cut = node(&scratch);
             assert_eq!(state(&mut cut), states[index].1, "cut at {length}");
-            // The tail is gone, so that what is appended follows something whole.
+            // The torn tail was truncated, so new commands follow a complete one.
             append(&mut cut, &["SET after 1"]);
             let expected = state(&mut cut);
             drop(cut);
@@ -164,7 +165,7 @@ fn a_cut_tail_or_a_missing_file_can_refuse_the_start() {
     let path = incremental(&first, 1);
     first.core.stop_aof();
     let mut bytes = fs::read(&path).unwrap();
-    // Between the lines that say where the data stands.
+    // Work on the commands between the position markers.
     let start = bytes.iter().position(|byte| *byte == b'*').unwrap();
     bytes.truncate(bytes.iter().rposition(|byte| *byte == b'#').unwrap());
     let message = |result: Result<Node, StartError>| result.err().unwrap().to_string();
@@ -173,7 +174,7 @@ fn a_cut_tail_or_a_missing_file_can_refuse_the_start() {
     let place = format!("{} at offset {}", path.display(), bytes.len() - 27);
     assert!(refused.contains(&place), "{refused}");
     assert_eq!(fs::read(&path).unwrap().len(), bytes.len() - 3);
-    // Damage before the end is never cut away.
+    // Corruption before the tail is never truncated away.
     let mut damaged = bytes.clone();
     damaged[start + 30] = b'x';
     fs::write(&path, &damaged).unwrap();
@@ -214,7 +215,8 @@ fn damage_is_reported_with_its_offset_or_costs_no_command() {
         let mut damaged = bytes.clone();
         damaged[at] ^= 0x80;
         fs::write(&path, &damaged).unwrap();
-        // If it starts, it was a byte of a value, or a length that is only too long: what follows is its value then.
+        // If startup succeeds, the flipped byte was in a value, or it made a length too large so that the
+        // rest is read as that value.
         if let Err(error) = started(&scratch, &[]) {
             assert!(error.to_string().contains(" at offset "), "{error}");
         }
@@ -255,7 +257,7 @@ proptest! {
     }
 }
 
-/// One round of what the reactor does for files.
+/// Runs the persistence work of one event-loop iteration.
 fn turn(node: &mut Node) {
     let core = &mut node.core;
     core.image_turn(false);
@@ -272,7 +274,8 @@ fn rewrite(node: &mut Node) {
     }
 }
 
-/// The files as a crash would leave them now: those that the manifest names are there as long as it names them.
+/// Copies the files as a crash would leave them. Retries if the manifest changes meanwhile, because files
+/// exist only while it lists them.
 fn copy_of(scratch: &Scratch) -> Scratch {
     let folder = scratch.path().join("appendonlydir");
     let manifest = || fs::read(folder.join("appendonly.aof.manifest")).unwrap();
@@ -281,7 +284,7 @@ fn copy_of(scratch: &Scratch) -> Scratch {
         let before = manifest();
         fs::create_dir(copy.path().join("appendonlydir")).unwrap();
         for name in names(scratch) {
-            // A temporary file may have another name by now.
+            // A temporary file may have been renamed in the meantime.
             let _ = fs::copy(folder.join(&name), copy.path().join("appendonlydir").join(name));
         }
         if manifest() == before {
@@ -311,7 +314,7 @@ fn a_rewrite_leaves_the_same_data_in_fewer_bytes() {
     turn(&mut first);
     first.expect(&[
         ("BGREWRITEAOF", "-ERR Background append only file rewriting already in progress\r\n"),
-        // In the database that the stream has selected, of which the new file has not heard.
+        // This write relies on the stream's earlier `SELECT`, which the new file must repeat.
         ("SET after 1", "+OK\r\n"),
     ]);
     rewrite(&mut first);
@@ -451,10 +454,10 @@ fn files_are_loaded_again_while_the_node_runs() {
     }
     host.run(&mut wire, "SET k v\nRPUSH l 1 2\nSELECT 1\nSET other v");
     let digest = host.run(&mut wire, "DEBUG DIGEST");
-    // What was not acknowledged is lost.
+    // Clear the keyspace behind the AOF's back, so that the data must come from the files.
     host.core.keyspace.clear(0);
     assert_eq!(host.run(&mut wire, "DEBUG LOADAOF\nDEBUG DIGEST"), format!("+OK\r\n{digest}"));
-    // And it is appended to as before.
+    // Appending continues after the reload.
     assert_eq!(host.run(&mut wire, "INCR n\nDEBUG LOADAOF\nINCR n"), ":1\r\n+OK\r\n:2\r\n");
     let in_transaction = "-ERR DEBUG LOADAOF is not possible in a transaction\r\n";
     assert!(host.run(&mut wire, "MULTI\nDEBUG LOADAOF\nEXEC").ends_with(in_transaction));

@@ -1,4 +1,4 @@
-//! The thread of the append-only file: the data thread never waits for its disk.
+//! The AOF writer thread, which keeps disk I/O off the data thread.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -12,22 +12,24 @@ use super::order::{Beginning, Event, Order, Progress};
 use super::writer::Writer;
 use crate::clock::monotonic_us;
 
-/// The thread, from the data thread's side. Ends when it is dropped, after everything was written and synced.
+/// The data thread's handle to the writer thread. Dropping it stops the thread after all data is written and
+/// fsynced.
 #[derive(Debug)]
 pub(super) struct AofThread {
     orders: Option<Sender<Order>>,
     events: Receiver<Event>,
     thread: Option<JoinHandle<()>>,
     pub progress: Arc<Progress>,
-    /// Where a base is written until it is whole.
+    /// The path that a new base is written to until it is complete.
     pub temporary_base: PathBuf,
 }
 
 impl AofThread {
-    /// Open the files and start the thread; `wake` is readable when there is something to be looked at.
+    /// Opens the files and starts the thread. `wake` becomes readable when the thread has something to
+    /// report.
     ///
     /// # Errors
-    /// The system's.
+    /// Fails if the files cannot be opened or the thread cannot be spawned.
     pub fn start(beginning: Beginning, wake: Arc<OwnedFd>) -> io::Result<Self> {
         let progress = Arc::new(Progress::default());
         let temporary_base = beginning.directory.temporary_base();
@@ -40,15 +42,15 @@ impl AofThread {
         Ok(Self { orders: Some(orders), events, thread: Some(thread), progress, temporary_base })
     }
 
-    /// Give the thread something to do.
+    /// Queues a request for the thread.
     pub fn send(&self, order: Order) {
         if let Some(orders) = &self.orders {
-            // It ends only with this half.
+            // The thread exits only after this sender is dropped.
             let _ = orders.send(order);
         }
     }
 
-    /// What the thread has reported.
+    /// Returns the events that the thread has reported since the last call.
     pub fn take_events(&self) -> Vec<Event> {
         self.events.try_iter().collect()
     }
@@ -58,7 +60,7 @@ impl Drop for AofThread {
     fn drop(&mut self) {
         self.orders = None;
         if let Some(thread) = self.thread.take() {
-            // A panic of the thread has been reported where it happened.
+            // If the thread panicked, the panic has already been reported.
             let _ = thread.join();
         }
     }
@@ -76,12 +78,12 @@ fn run(mut writer: Writer, orders: &Receiver<Order>, events: &Sender<Event>, wak
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return writer.finish(),
         }
-        // Everything that waits shares one sync.
+        // Group commit: all queued requests share one fsync.
         orders.try_iter().for_each(|order| writer.take(order));
         let reports = writer.work(monotonic_us());
         let state = writer.state();
         if reports.is_empty() && state == seen {
-            // Whoever waits for nothing but written bytes is not asleep in epoll.
+            // No wakeup is needed: a caller that waits only for writes blocks on the condvar, not in epoll.
             continue;
         }
         seen = state;

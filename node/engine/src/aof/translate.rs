@@ -1,4 +1,5 @@
-//! A base of commands (`aof-use-rdb-preamble no`): a finished image, read key by key and written again as commands.
+//! Converts a finished RDB snapshot into commands, key by key, to produce a base for
+//! `aof-use-rdb-preamble no`.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -13,28 +14,28 @@ use crate::keyspace::Keyspace;
 use crate::rdb::read::{LoadOptions, Loaded, Loader, Target};
 use crate::replication::{place_of, write_command};
 
-/// Bytes read at once, and commands gathered before they are written.
+/// The size of each read, and the amount of output to buffer before each write.
 const READ_BYTES: usize = 256 << 10;
 const GATHERED_BYTES: usize = 1 << 20;
-/// Members of a large value freed at once.
+/// The number of members of a large value to free per step.
 const FREED_AT_ONCE: usize = 10_000;
 
-/// Takes the keys of an image in, and keeps none: there is never more than one value in memory.
+/// A load target that serializes each key and then removes it, so at most one value is in memory at a time.
 struct Translator {
     keyspace: Keyspace,
     db: Option<usize>,
     writer: KeyWriter,
     commands: Vec<u8>,
     file: File,
-    /// What the system said when it refused to take something.
+    /// The first write error, which is reported after the current chunk.
     error: Option<io::Error>,
 }
 
-/// Replace the image at `path` by a file of commands that does the same, which begins with `line`. Fails when it is no
-/// longer needed; the image stays then.
+/// Replaces the snapshot at `path` with an equivalent file of commands that starts with the annotation
+/// `line`.
 ///
 /// # Errors
-/// The system's, or the image is damaged.
+/// Fails on an I/O error, a corrupt snapshot or cancellation. The snapshot is left in place.
 pub(super) fn translate(
     path: &Path,
     line: Option<String>,
@@ -54,7 +55,7 @@ pub(super) fn translate(
     let result = translator.run(path, options, is_unwanted);
     let result = result.and_then(|()| fs::rename(&temporary, path));
     if result.is_err() {
-        // It is overwritten by the next one in any case.
+        // A failure is harmless, because the next conversion overwrites the file.
         let _ = fs::remove_file(&temporary);
     }
     result

@@ -1,4 +1,5 @@
-//! The commands that make a key with its value, as Redis writes them: all at once, or in parts.
+//! Serializes a key as the commands that recreate it, as Redis does in an AOF rewrite, either at once or
+//! incrementally.
 
 use super::stream_commands::StreamWriter;
 use crate::collections::list::End;
@@ -9,12 +10,12 @@ use crate::keyspace::{Collection, EntryRef, Value, ValueType};
 use crate::replication::{write_command, write_word, write_words_count};
 use crate::resp::push_double;
 
-/// Members that one command adds at most.
+/// Maximum number of members per command.
 const MEMBERS_MAX: usize = 64;
-/// Members written between two looks at how much that was.
+/// The number of members to write between checks of the output size.
 pub(super) const PART_MEMBERS: usize = 512;
 
-/// Writes the commands that make keys, which are not there before.
+/// Writes the commands that recreate a key. They assume that the key does not exist yet.
 #[derive(Debug, Default)]
 pub struct KeyWriter {
     next: Part,
@@ -22,12 +23,12 @@ pub struct KeyWriter {
     stream: StreamWriter,
 }
 
-/// What of a key is to be written next.
+/// The next phase to write for the current key.
 #[derive(Debug)]
 enum Part {
-    /// A string, or the members of a collection from a place on.
+    /// A string, or the members of a collection starting at this cursor.
     Members(u64),
-    /// More of a stream.
+    /// The rest of a stream.
     Stream,
     Expiry,
     End,
@@ -40,25 +41,25 @@ impl Default for Part {
 }
 
 impl KeyWriter {
-    /// A writer for a node that takes slots: it hears also what no client's command could tell it.
+    /// Creates a writer for slot migration, which also transfers state that client commands cannot set.
     pub fn for_import() -> Self {
         Self { stream: StreamWriter::for_import(), ..Self::default() }
     }
 
-    /// Write a key whole.
+    /// Writes a complete key.
     pub fn write(&mut self, out: &mut Vec<u8>, entry: EntryRef<'_>) {
         self.begin();
         while !self.step(out, entry, usize::MAX) {}
     }
 
-    /// Begin with another key.
+    /// Resets the writer for the next key.
     pub fn begin(&mut self) {
         self.next = Part::default();
         self.stream.begin();
     }
 
-    /// Write about `bytes_max` bytes more of the key; true when all is written. Meanwhile its value stays as it is, except
-    /// that fields whose time is over may go.
+    /// Writes roughly `bytes_max` more bytes of the key. Returns true when the key is complete. The value
+    /// must not change between calls, except that expired hash fields may be removed.
     pub fn step(&mut self, out: &mut Vec<u8>, entry: EntryRef<'_>, bytes_max: usize) -> bool {
         let end = out.len().saturating_add(bytes_max);
         loop {
@@ -116,7 +117,7 @@ fn write_string(out: &mut Vec<u8>, entry: EntryRef<'_>) {
     write_item(out, entry);
 }
 
-/// Write what memcached's protocol keeps beside a value, behind the command that makes the value.
+/// Writes a key's memcached metadata, if it has any. It must follow the command that creates the value.
 pub fn write_item(out: &mut Vec<u8>, entry: EntryRef<'_>) {
     let item = entry.item();
     if !item.is_usual() {
@@ -124,16 +125,16 @@ pub fn write_item(out: &mut Vec<u8>, entry: EntryRef<'_>) {
     }
 }
 
-/// Commands that add members to a key, some at a time.
+/// Batches members into variadic commands such as `RPUSH` and `HSET`.
 #[derive(Debug, Default)]
 struct Adding {
-    /// The words of the members that are not written yet.
+    /// The encoded arguments of the buffered members.
     words: Vec<u8>,
     members: usize,
 }
 
 impl Adding {
-    /// Add a member, which takes one word or two.
+    /// Buffers one member, which consists of one or two arguments.
     #[inline]
     fn add<const WORDS: usize>(&mut self, out: &mut Vec<u8>, head: [&[u8]; 2], words: [&[u8]; WORDS]) {
         words.iter().for_each(|word| write_word(&mut self.words, word));
@@ -153,7 +154,7 @@ impl Adding {
         }
     }
 
-    /// Write members of a collection from a place on; the place to go on from, or 0 at the end.
+    /// Writes a batch of members starting at cursor `from`. Returns the next cursor, or 0 at the end.
     fn write_members(
         &mut self,
         out: &mut Vec<u8>,
@@ -215,7 +216,7 @@ impl Adding {
     fn write_hash(&mut self, out: &mut Vec<u8>, key: &[u8], hash: Collection<'_>, from: u64) -> u64 {
         let head: [&[u8]; 2] = [b"HSET", key];
         let mut deadlines = Vec::new();
-        // At the beginning of time, no field's time is over.
+        // With the time set to `i64::MIN`, no field counts as expired.
         let next = HashView::new(hash, i64::MIN).scan(from, PART_MEMBERS, |field| {
             self.add(out, head, [field.name, field.value]);
             deadlines.extend(field.expiry_ms.map(|expiry_ms| (field.name, expiry_ms)));

@@ -1,4 +1,4 @@
-//! What the thread of the append-only file does with its orders: writing, syncing, changing files.
+//! The logic of the AOF writer thread: appending, fsyncing and rotating files.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -13,37 +13,40 @@ use crate::aof::directory::Directory;
 use crate::config::Fsync;
 use crate::log_lines;
 
-/// Microseconds from one sync to the next, and from one attempt to the next while nothing can be written.
+/// The interval between fsyncs under `everysec`, and between retries after a failure.
 const SECOND_US: u64 = 1_000_000;
-/// Up to here, copying pieces together costs less than a call for each.
+/// Up to this total size, coalescing chunks is cheaper than one system call per chunk.
 const TOGETHER_BYTES_MAX: usize = 64 << 10;
 
-/// Owns the directory and the file that is appended to. Knows no thread: orders and the time are given to it.
+/// Owns the AOF directory and the current incremental file. It is independent of threads and clocks: the
+/// caller supplies the requests and the time.
 pub(super) struct Writer {
     directory: Directory,
-    /// Until the first rewrite is over, pieces go to a file that no manifest names.
+    /// True until the first rewrite completes. Meanwhile, data goes to a temporary file that the manifest
+    /// does not list.
     anew: bool,
     tail: Tail,
-    /// Bytes of the files before the one that is appended to.
+    /// Total size of the files that precede the current incremental file.
     before_bytes: u64,
     fsync: Fsync,
     spare: bool,
     queue: VecDeque<Order>,
-    /// Pieces that were written and not yet synced, while that is to happen at once.
+    /// Under `appendfsync always`, the chunks that are written but not yet fsynced. They are retried if the
+    /// fsync fails.
     unsynced: VecDeque<Order>,
     written: u64,
     synced_at_us: u64,
-    /// When the last attempt failed.
+    /// The time of the last attempt, if it failed.
     failed_at_us: Option<u64>,
     progress: Arc<Progress>,
     events: Vec<Event>,
 }
 
 impl Writer {
-    /// Open the file to append to, or begin one.
+    /// Opens the last incremental file, or creates one.
     ///
     /// # Errors
-    /// The system's.
+    /// Returns any I/O error.
     pub fn begin(beginning: Beginning, progress: Arc<Progress>) -> io::Result<Self> {
         let Beginning { mut directory, anew, fsync, offset } = beginning;
         directory.create_folder()?;
@@ -82,12 +85,12 @@ impl Writer {
         })
     }
 
-    /// Take an order; it is carried out by [`Writer::work`].
+    /// Queues a request for [`Writer::work`].
     pub fn take(&mut self, order: Order) {
         self.queue.push_back(order);
     }
 
-    /// Carry out what there is to do; returns what there is to report.
+    /// Processes the queued requests and returns the resulting events.
     pub fn work(&mut self, now_us: u64) -> Vec<Event> {
         if self.failed_at_us.is_none_or(|failed_us| now_us.saturating_sub(failed_us) >= SECOND_US) {
             let result = self.try_work(now_us);
@@ -107,12 +110,13 @@ impl Writer {
         std::mem::take(&mut self.events)
     }
 
-    /// What the data thread has to hear of when it changes: up to where the stream lasts, and whether that goes on.
+    /// Returns the durable offset and whether the writer has failed. The data thread must be woken when
+    /// either changes.
     pub fn state(&self) -> (u64, bool) {
         (self.progress.synced.load(Ordering::Relaxed), self.failed_at_us.is_some())
     }
 
-    /// Microseconds until there is something to do even if no order comes.
+    /// Returns the microseconds until the next periodic fsync or retry, if one is pending.
     pub fn idle_us(&self, now_us: u64) -> Option<u64> {
         let due_us = match self.failed_at_us {
             Some(failed_us) => failed_us + SECOND_US,
@@ -122,7 +126,7 @@ impl Writer {
         Some(due_us.saturating_sub(now_us))
     }
 
-    /// Write and sync everything, if that can be done.
+    /// Makes a final attempt to write and fsync all queued data.
     pub fn finish(mut self) {
         if let Err(error) = self.try_work(u64::MAX).and_then(|()| self.sync(u64::MAX)) {
             log_lines::add(&format!("the last writes are not in the append-only file: {error}"));
@@ -155,7 +159,7 @@ impl Writer {
                     self.events.push(Event::Installed(result));
                 }
                 Order::GiveUp => {
-                    // It is overwritten by the next one in any case.
+                    // A failure is harmless, because the next rewrite overwrites the file.
                     let _ = fs::remove_file(self.directory.temporary_base());
                 }
             }
@@ -167,17 +171,19 @@ impl Writer {
         if self.anew || self.directory.manifest().is_ours() {
             return Ok(());
         }
-        // If something fails it is tried again, behind what has to be appended again.
+        // Requeue the request so that, on failure, it is retried after any chunks that must be appended
+        // again.
         self.queue.push_front(Order::Claim);
-        // Should only the claim last, what others have appended would be taken for the stream.
+        // Fsync the marker first. If only the manifest flag survived a crash, commands that another server
+        // appended would be mistaken for the stream.
         self.sync(now_us)?;
         self.directory.claim()?;
         self.queue.pop_front();
         Ok(())
     }
 
-    /// Append the short pieces that have come during the last sync by one call. If that fails they stay, and are tried one by
-    /// one: some may go in, and the error is reported there.
+    /// Coalesces the small chunks that arrived during the last fsync into one write. On failure they stay
+    /// queued and are retried individually, so that some may succeed and the error is reported there.
     fn append_together(&mut self) {
         let (mut bytes, mut count, mut end) = (Vec::new(), 0, 0);
         for order in &self.queue {
@@ -200,7 +206,7 @@ impl Writer {
     fn append(&mut self, bytes: Vec<u8>, end: u64, now_us: u64) -> io::Result<()> {
         if let Err(error) = self.tail.append(&bytes) {
             self.queue.push_front(Order::Append { bytes, end });
-            // The pieces before this one went in, and are not to suffer for it.
+            // The earlier chunks were written successfully, so still fsync them.
             return self.sync_if_due(now_us).and(Err(error));
         }
         self.note_written(bytes, end);
@@ -224,7 +230,8 @@ impl Writer {
                     self.progress.delayed.fetch_add(1, Ordering::Relaxed);
                     self.synced_at_us = now_us;
                 }
-                // Who asked for `always` and for sparing the disk has asked not to wait for it now.
+                // With `no-appendfsync-on-rewrite`, replies do not wait for the disk during a snapshot, even
+                // under `always`.
                 if self.fsync == Fsync::Always {
                     self.unsynced.clear();
                     self.progress.set_synced(self.written);
@@ -247,7 +254,7 @@ impl Writer {
                 self.unsynced.clear();
                 self.progress.set_synced(self.written);
             }
-            // What was to last before anybody heard of it is still here, and is written again.
+            // No reply has been sent for the unsynced chunks, and they are still in memory. Write them again.
             Err(_) if self.fsync == Fsync::Always => {
                 self.tail.cut_unsynced();
                 while let Some(order) = self.unsynced.pop_back() {
@@ -259,10 +266,10 @@ impl Writer {
         result
     }
 
-    /// Go on in a new file; without one the old one will do.
+    /// Rotates to a new incremental file. On failure, the old file stays in use.
     fn switch(&mut self, now_us: u64) -> io::Result<()> {
         if self.anew {
-            // The base will say what came before.
+            // The base will contain everything that was written so far.
             self.tail = Tail::new(Box::new(create(&self.directory.temporary_incremental())?), 0);
             self.unsynced.clear();
             return Ok(());
@@ -287,7 +294,7 @@ mod tests {
     use super::*;
     use crate::testing::Scratch;
 
-    /// The line of a manifest whose files nobody else has appended to.
+    /// The manifest line that shows that no other server has appended to the files.
     const OURS: &str = "file appendonly.aof.tripwire seq 1 type h\n";
 
     struct Bench {
@@ -298,7 +305,7 @@ mod tests {
     }
 
     impl Bench {
-        /// A writer whose file is on a disk that fails on demand, at offset 100 of the stream.
+        /// Creates a writer at stream offset 100 whose file is on a fake disk.
         fn new(fsync: Fsync) -> Self {
             let (scratch, mut writer) = begin(fsync, false);
             let disk = Disk::default();
@@ -396,7 +403,7 @@ mod tests {
         bench.disk.state().sync_fails = true;
         bench.writer.work(2);
         assert_eq!((bench.marks().1, bench.writer.progress.failure().is_some()), (101, true));
-        // The system forgot what it did not write, as it does.
+        // Simulate the kernel discarding the pages that it failed to write.
         let lasting = bench.disk.state().lasting.clone();
         bench.disk.state().bytes = lasting;
         bench.disk.state().sync_fails = false;

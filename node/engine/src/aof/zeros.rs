@@ -1,5 +1,5 @@
-//! Zeros at the end of a file: room that a file system made for bytes which it did not come to write before the power
-//! went. They are no command, and no damage to one.
+//! Detects a zero-filled tail: space that the file system allocated but did not write before a power failure.
+//! It counts as a torn write, not as corruption.
 
 use std::fs::File;
 use std::io;
@@ -9,13 +9,13 @@ use std::path::Path;
 use super::lines::{Annotation, annotation};
 use crate::resp::{Parser, Progress, RequestLimits};
 
-/// Bytes read at once.
+/// The size of each read.
 const READ_BYTES: usize = 64 << 10;
 
-/// Whether a file has nothing from `offset` on but the beginning of a command, or less, and zeros behind it.
+/// Returns true if everything from `offset` on is an incomplete command, possibly empty, followed by zeros.
 ///
 /// # Errors
-/// The file can't be read.
+/// Fails if the file cannot be read.
 pub(super) fn ends_in_zeros(path: &Path, offset: u64, limits: &RequestLimits) -> io::Result<bool> {
     let file = File::open(path)?;
     let length = file.metadata()?.len();
@@ -23,7 +23,7 @@ pub(super) fn ends_in_zeros(path: &Path, offset: u64, limits: &RequestLimits) ->
     Ok(end < length && is_beginning(&file, offset, end, limits)?)
 }
 
-/// Where the zeros begin that reach to the end; not before `start`.
+/// Returns the offset at which the trailing zeros begin, but at least `start`.
 fn end_of_content(file: &File, start: u64, length: u64) -> io::Result<u64> {
     let mut end = length;
     let mut buffer = vec![0; READ_BYTES];
@@ -39,7 +39,7 @@ fn end_of_content(file: &File, start: u64, length: u64) -> io::Result<u64> {
     Ok(start)
 }
 
-/// Whether a command begins at `start` that does not end, nor go wrong, before `end`.
+/// Returns true if the bytes from `start` to `end` are a valid but incomplete command or annotation.
 fn is_beginning(file: &File, start: u64, end: u64, limits: &RequestLimits) -> io::Result<bool> {
     let mut parser = Parser::default();
     let mut bytes = Vec::new();

@@ -1,4 +1,4 @@
-//! A file that is being written.
+//! A buffered output file of the disk thread.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -11,33 +11,33 @@ use rustix::fs::{Advice, fadvise};
 use super::{FilePlan, Opening, PageCache};
 use crate::rdb::{Finisher, Piece};
 
-/// Bytes gathered before the system is asked to take them.
+/// The size of the write buffer.
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// An open file.
+/// An open output file.
 pub(super) struct Output {
     pub path: PathBuf,
-    /// Of an RDB file: what makes its bytes.
+    /// For an RDB file, the stage that compresses strings and computes the checksum.
     finisher: Option<Finisher>,
     gathered: Gathered,
 }
 
-/// A file with what has not been given to the system yet.
+/// A file with a write buffer and incremental writeback.
 struct Gathered {
     file: File,
     sync_every_bytes: Option<u64>,
     cache: PageCache,
     buffer: Vec<u8>,
-    /// Bytes given to the system since it was opened, and since the last sync.
+    /// Bytes passed to the kernel since the file was opened, and since the last sync.
     written_bytes: u64,
     unsynced_bytes: u64,
 }
 
 impl Output {
-    /// Open a file as planned.
+    /// Opens a file as specified by `plan`.
     ///
     /// # Errors
-    /// The system's.
+    /// Returns any I/O error.
     pub fn open(plan: FilePlan) -> io::Result<Self> {
         let mut options = OpenOptions::new();
         match plan.opening {
@@ -56,10 +56,10 @@ impl Output {
         Ok(Self { path: plan.path, finisher, gathered })
     }
 
-    /// Write bytes as they are. They are given to the system now, unless it is an RDB file.
+    /// Writes raw bytes. They are flushed to the kernel immediately, unless this is an RDB file.
     ///
     /// # Errors
-    /// The system's; part of them may have been written then.
+    /// Returns any I/O error. Some of the bytes may have been written.
     pub fn write_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
         match &mut self.finisher {
             Some(finisher) => finisher.write(bytes, &mut self.gathered),
@@ -70,36 +70,37 @@ impl Output {
         }
     }
 
-    /// Write a part of an RDB file.
+    /// Writes encoded pieces of an RDB file.
     ///
     /// # Errors
-    /// The system's; part of it may have been written then.
+    /// Returns any I/O error. Some of the pieces may have been written.
     pub fn write_pieces(&mut self, pieces: &[Piece]) -> io::Result<()> {
         let finisher = self.finisher.get_or_insert_with(|| Finisher::new(false, false));
         pieces.iter().try_for_each(|piece| finisher.finish(piece, &mut self.gathered))
     }
 
-    /// See that everything is on the disk.
+    /// Flushes the buffer and makes all written data durable.
     ///
     /// # Errors
-    /// The system's.
+    /// Returns any I/O error.
     pub fn sync(&mut self) -> io::Result<()> {
         self.gathered.flush()?;
         self.gathered.sync()
     }
 
-    /// Give everything to the system.
+    /// Flushes the buffer to the kernel.
     ///
     /// # Errors
-    /// The system's.
+    /// Returns any I/O error.
     pub fn flush(&mut self) -> io::Result<()> {
         self.gathered.flush()
     }
 
-    /// Write what the file ends with, and see that everything is on the disk under the name `to`; the file's bytes.
+    /// Writes the checksum if this is an RDB file, fsyncs, and durably renames the file to `to`. Returns the
+    /// number of bytes written.
     ///
     /// # Errors
-    /// The system's, with what it was that it refused.
+    /// Returns the name of the failed operation together with its I/O error.
     pub fn publish(mut self, to: &Path) -> Result<u64, (&'static str, io::Error)> {
         if let Some(finisher) = &self.finisher {
             let checksum = finisher.checksum_bytes();
@@ -108,7 +109,7 @@ impl Output {
         self.gathered.flush().map_err(|error| ("write", error))?;
         self.gathered.file.sync_all().map_err(|error| ("sync", error))?;
         std::fs::rename(&self.path, to).map_err(|error| ("rename", error))?;
-        // Without this, a crash could bring the old name back.
+        // Without a directory fsync, a crash could undo the rename.
         sync_directory_of(to).map_err(|error| ("sync the directory of", error))?;
         Ok(self.gathered.written_bytes)
     }
@@ -127,8 +128,8 @@ impl Gathered {
         Ok(())
     }
 
-    /// Have the system begin to write what it was given lately, and wait for what it was asked to write before: the
-    /// disk is never idle, and the last sync never has much to do.
+    /// Starts writeback of the latest range and waits for writeback of the previous one. This keeps the disk
+    /// busy and the final fsync short.
     fn start_sync(&mut self) -> io::Result<()> {
         let end = self.written_bytes;
         let start = end - self.unsynced_bytes;
@@ -141,8 +142,8 @@ impl Gathered {
         if self.cache == PageCache::Release
             && let Some(written) = NonZeroU64::new(start)
         {
-            // From the beginning, as pages may be large, and lie across the ends of a part. It is advice: if it is not
-            // taken, the file is the same.
+            // Start at offset 0, because large pages can straddle range boundaries. This is only a hint, so
+            // errors are ignored.
             let _ = fadvise(&self.file, 0, Some(written), Advice::DontNeed);
         }
         self.unsynced_bytes = 0;
@@ -178,29 +179,30 @@ impl Write for Gathered {
     }
 }
 
-/// Write a part of a file to its disk, as far as `flags` say; says nothing of the file's length, which a sync does.
+/// Calls `sync_file_range` with `flags`. Unlike fsync, it does not persist metadata such as the file's
+/// length.
 fn sync_range(file: &File, start: u64, end: u64, flags: u32) -> io::Result<()> {
-    // SAFETY: the call takes numbers alone, and the descriptor is open.
+    // SAFETY: the call takes only integers, no pointers, and borrowing `file` keeps the descriptor open.
     let result = unsafe {
         libc::sync_file_range(file.as_raw_fd(), start as libc::off64_t, (end - start) as libc::off64_t, flags)
     };
     let error = io::Error::last_os_error();
-    // A file system that cannot leaves all to the last sync.
+    // If the file system does not support this call, the final fsync does all the work.
     let unable = [Some(libc::EINVAL), Some(libc::ENOSYS), Some(libc::ESPIPE)].contains(&error.raw_os_error());
     if result == 0 || unable { Ok(()) } else { Err(error) }
 }
 
-/// See that the names in the directory of `path` are on the disk.
+/// Fsyncs the parent directory of `path`.
 fn sync_directory_of(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     sync_directory(parent.unwrap_or(Path::new(".")))
 }
 
-/// See that the names in a directory are on the disk, as far as its file system can: some (FUSE, CIFS, those of virtual
-/// machines) sync files alone, and handle names themselves.
+/// Fsyncs a directory so that its entries are durable. Succeeds on file systems that cannot fsync directories
+/// and manage entries themselves (FUSE, CIFS, shared folders of virtual machines).
 ///
 /// # Errors
-/// The system's.
+/// Returns any other I/O error.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
     unless_unable(File::open(path)?.sync_all())
 }
@@ -223,7 +225,7 @@ mod tests {
         {
             assert_eq!(unless_unable(Err(io::Error::from_raw_os_error(number))).is_err(), is_failure);
         }
-        // Those of /proc answer EINVAL.
+        // Directories under /proc fail fsync with EINVAL.
         let refusing = Path::new("/proc/self");
         assert_eq!(File::open(refusing).unwrap().sync_all().unwrap_err().raw_os_error(), Some(libc::EINVAL));
         sync_directory(refusing).unwrap();

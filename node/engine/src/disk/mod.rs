@@ -1,10 +1,10 @@
-//! Writing files on a thread of its own, so that no client waits for a disk.
+//! Writes files on a background thread, so that clients never wait for the disk.
 //!
-//! A [`Disk`] is the serving thread's end: it hands over [`Job`]s, which are done in order, and takes [`Report`]s. A
-//! report makes the descriptor of its [`Waker`] readable, which lies in the reactor's epoll instance. What has been
-//! handed over and not been written is counted ([`Disk::pending_bytes`]): its producer bounds it.
+//! [`Disk`] is the data thread's handle. It submits [`Job`]s, which run in order, and receives [`Report`]s.
+//! Each report signals a [`Waker`] that is registered in the reactor's epoll instance. The queue is
+//! unbounded: the producer must apply backpressure based on [`Disk::pending_bytes`].
 //!
-//! An error of a file is reported once, and what else is asked of that file is left undone, except to abandon it.
+//! An error is reported once per file. Later jobs for that file are skipped, except for [`Job::Abandon`].
 
 mod file;
 mod owner;
@@ -24,96 +24,95 @@ pub use file::sync_directory;
 pub use owner::{DirectoryTaken, Owner};
 pub use waker::Waker;
 
-/// A file, by a number that is never used twice.
+/// Identifies a file. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FileId(u64);
 
-/// What a file is opened for.
+/// The mode in which a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opening {
-    /// A new file in the place of what may be there.
+    /// Create the file, truncating any existing one.
     Create,
-    /// To be written on from its end, or a new one.
+    /// Append to the file, creating it if necessary.
     Append,
 }
 
-/// How an RDB file is written, whose end is its checksum.
+/// Options for writing an RDB file, which ends with a checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RdbPlan {
-    /// Whether strings are compressed.
+    /// Compress strings.
     pub compress: bool,
-    /// Whether there is a checksum, or zeros in its place.
+    /// Compute the checksum. If false, zeros are written instead.
     pub check: bool,
 }
 
-/// Whether the system is to keep a file in memory.
+/// Whether written data should stay in the page cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PageCache {
-    /// It is read soon, as by the node's next start.
+    /// Keep it, because the file will be read soon, for example at the next startup.
     Keep,
-    /// It would take as much memory as the keys, for nobody. The same few pages are used again and again instead, which
-    /// is faster too where a virtual machine has to ask its host for new ones.
+    /// Drop it, because caching would use as much memory as the dataset for no benefit. Reusing a few pages
+    /// is also faster in a virtual machine, which has to request new pages from its host.
     Release,
 }
 
-/// How a file is written.
+/// Options for writing a file.
 #[derive(Clone, Debug)]
 pub struct FilePlan {
     pub path: PathBuf,
     pub opening: Opening,
-    /// `None`: it is of bytes alone.
+    /// `None` for a plain file that is not in RDB format.
     pub rdb: Option<RdbPlan>,
-    /// Bytes after which the system is asked to write what it has, so that the last sync has not everything to do.
+    /// Start writeback after every so many bytes, so that the final fsync is short.
     pub sync_every_bytes: Option<u64>,
-    /// What becomes of the parts that were written in this way.
+    /// Whether ranges stay in the page cache after that writeback.
     pub cache: PageCache,
 }
 
-/// What is to be written.
+/// The payload of a write job.
 #[derive(Debug)]
 pub enum Data {
     Bytes(Arc<Vec<u8>>),
-    /// A part of an RDB file.
+    /// Encoded pieces of an RDB file.
     Pieces(Vec<Piece>),
 }
 
-/// Something to be done.
+/// A request to the disk thread.
 #[derive(Debug)]
 pub enum Job {
     Open(FileId, FilePlan),
     Write(FileId, Data),
-    /// See that all that was written is on the disk; reported with the number.
+    /// Make all written data durable. The number is echoed in [`Outcome::Synced`].
     Sync(FileId, u64),
-    /// Write the checksum if it is an RDB file, sync, close, and give the file this name, for good.
+    /// Write the checksum if this is an RDB file, then fsync, close and durably rename the file to this path.
     Publish(FileId, PathBuf),
-    /// Close a file and leave it as it is.
+    /// Close the file and keep it.
     Close(FileId),
-    /// Close a file and remove it.
+    /// Close the file and delete it.
     Abandon(FileId),
-    /// Remove a file that is not open; that there is none is no error.
+    /// Delete a file that is not open. A missing file is not an error.
     Remove(FileId, PathBuf),
 }
 
-/// What has come of a job.
+/// The result of a job.
 #[derive(Debug)]
 pub struct Report {
     pub file: FileId,
     pub outcome: Outcome,
 }
 
-/// The kinds of reports.
 #[derive(Debug)]
 pub enum Outcome {
     Synced(u64),
-    /// With the bytes that the file has.
+    /// Contains the file's size in bytes.
     Published(u64),
     Failed(DiskError),
 }
 
-/// What could not be done.
+/// A failed file operation.
 #[derive(Debug)]
 pub struct DiskError {
-    /// As in "cannot ... the file".
+    /// The verb for the message "cannot ... PATH".
     pub action: &'static str,
     pub path: PathBuf,
     pub error: io::Error,
@@ -127,7 +126,7 @@ impl std::fmt::Display for DiskError {
 
 impl std::error::Error for DiskError {}
 
-/// The serving thread's end of a thread that writes files. The thread is started by the first job.
+/// The data thread's handle to a disk thread. The thread is spawned when the first job is submitted.
 #[derive(Debug)]
 pub struct Disk {
     name: &'static str,
@@ -145,21 +144,22 @@ struct Running {
 }
 
 impl Disk {
-    /// A disk whose thread will have this name; without a waker, reports have to be asked for.
+    /// Creates a handle whose thread will be called `name`. Without a waker, the caller must poll for
+    /// reports.
     pub fn new(name: &'static str, waker: Option<Arc<Waker>>) -> Self {
         Self { name, waker, last_id: 0, pending_bytes: Arc::default(), running: None }
     }
 
-    /// A number for the next file.
+    /// Allocates a new file ID.
     pub fn next_file(&mut self) -> FileId {
         self.last_id += 1;
         FileId(self.last_id)
     }
 
-    /// Have something done.
+    /// Queues a job.
     ///
     /// # Errors
-    /// The system refused a thread.
+    /// Fails if the thread cannot be spawned or has exited.
     pub fn submit(&mut self, job: Job) -> io::Result<()> {
         let running = match &mut self.running {
             Some(running) => running,
@@ -171,18 +171,18 @@ impl Disk {
         running.jobs.send(job).map_err(|_| io::Error::other("the thread that writes files has ended"))
     }
 
-    /// Bytes that were handed over and are not written yet.
+    /// Returns the number of bytes that are queued but not yet written.
     #[inline]
     pub fn pending_bytes(&self) -> u64 {
         self.pending_bytes.load(Ordering::Relaxed)
     }
 
-    /// What has come of jobs since the last time.
+    /// Returns the reports received since the last call.
     pub fn reports(&mut self) -> Vec<Report> {
         self.running.iter().flat_map(|running| running.reports.try_iter()).collect()
     }
 
-    /// Wait for the next report; `None` when nothing was ever asked for.
+    /// Blocks until the next report. Returns `None` if no job was ever submitted.
     pub fn wait(&mut self) -> Option<Report> {
         self.running.as_ref()?.reports.recv().ok()
     }
@@ -203,18 +203,18 @@ impl Running {
 }
 
 impl Drop for Disk {
-    /// Waits until all that was asked for is done.
+    /// Blocks until all queued jobs have finished.
     fn drop(&mut self) {
         if let Some(Running { jobs, thread, .. }) = self.running.take() {
             drop(jobs);
-            // The panic has been reported already.
+            // If the thread panicked, the panic has already been reported.
             let _ = thread.join();
         }
     }
 }
 
 impl Data {
-    /// Bytes of memory that are in use for it.
+    /// Returns the amount of memory that the payload occupies.
     pub fn allocated_bytes(&self) -> usize {
         match self {
             Self::Bytes(bytes) => bytes.capacity(),

@@ -1,4 +1,4 @@
-//! Whose files they are: two nodes that write to the same ones destroy them.
+//! Exclusive locks on a node's data files. Two nodes that wrote to the same files would corrupt them.
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
@@ -11,42 +11,42 @@ use rustix::io::Errno;
 use crate::config::Config;
 use crate::log_lines;
 
-/// Locked where directories themselves can't be, as on NFS.
+/// The fallback lock file for file systems that cannot lock directories, such as NFS.
 const LOCK_FILE: &str = "node.lock";
 
-/// A node's claims to its files. They end with the process, however that ends.
+/// The file locks that a node holds. The kernel releases them when the process exits, even after a crash.
 ///
-/// Files of the usual names are claimed with the whole directory. Servers that share one give theirs other names, and those
-/// have a lock file each.
+/// Files with the default names are protected by a lock on the directory. Servers that share a directory use
+/// custom file names, and each such name has its own lock file.
 #[derive(Debug, Default)]
 pub struct Owner(Vec<Claim>);
 
 #[derive(Debug)]
 struct Claim {
-    /// The lock file; `None`: the directory.
+    /// The name of the lock file, or `None` for the directory lock.
     name: Option<String>,
-    /// `None`: the file system has no locks, and everybody has to take care.
+    /// `None` if the file system does not support locking. The files are then unprotected.
     _lock: Option<File>,
 }
 
-/// Another node has the files.
+/// The error returned when another node holds the lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirectoryTaken(PathBuf);
 
 impl Owner {
-    /// Have the dump for this node alone from now on.
+    /// Acquires the exclusive lock for the RDB file.
     ///
     /// # Errors
-    /// Another node has it.
+    /// Fails if another node holds the lock.
     pub fn claim_dump(&mut self, config: &Config) -> Result<(), DirectoryTaken> {
         let name = &config.dbfilename;
         self.claim(config.directory(), (name != "dump.rdb").then(|| format!("{name}.lock")))
     }
 
-    /// The same for the append-only file.
+    /// Acquires the exclusive lock for the AOF.
     ///
     /// # Errors
-    /// Another node has it.
+    /// Fails if another node holds the lock.
     pub fn claim_aof(&mut self, config: &Config) -> Result<(), DirectoryTaken> {
         let (folder, prefix) = (config.aof.folder.as_str(), config.aof.prefix.as_str());
         let is_usual = (folder, prefix) == ("appendonlydir", "appendonly.aof");
@@ -62,7 +62,7 @@ impl Owner {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 return Err(DirectoryTaken(directory.to_owned()));
             }
-            // Who opens a file there says what is wrong.
+            // The missing directory is reported later, when a file in it is opened.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             Err(error) => {
                 let directory = directory.display();
@@ -76,7 +76,7 @@ impl Owner {
         Ok(())
     }
 
-    /// Leave the files to others.
+    /// Releases all locks.
     pub fn release(&mut self) {
         self.0.clear();
     }
@@ -87,7 +87,7 @@ fn lock(directory: &Path, name: Option<&str>) -> io::Result<File> {
         let whole = File::open(directory)?;
         match flock(&whole, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => return Ok(whole),
-            // There a lock needs a file that can be written to.
+            // This file system (NFS, for example) can only lock files that are open for writing.
             Err(Errno::BADF) => {}
             Err(error) => return Err(error.into()),
         }

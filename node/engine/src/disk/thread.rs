@@ -1,4 +1,4 @@
-//! The thread: jobs in, reports out.
+//! The disk thread, which executes jobs and sends reports.
 
 use std::collections::HashMap;
 use std::io;
@@ -10,23 +10,24 @@ use std::sync::mpsc::{Receiver, Sender};
 use super::file::Output;
 use super::{Data, DiskError, FileId, FilePlan, Job, Outcome, Report, Waker};
 
-/// Added to that of the serving thread: compared with that, it has a third of the weight.
+/// Added to the data thread's nice value, which gives this thread a third of its scheduling weight.
 const NICENESS: i32 = 5;
 
-/// While no more than this waits, the thread gives way after each job: where it shares a core, a request would wait for
-/// the end of its time slice, some milliseconds. With more, it has to go on.
+/// While at most this many bytes are queued, the thread yields after each write. On a shared core, a request
+/// would otherwise wait milliseconds for the time slice to end. With a larger queue, the thread keeps
+/// running.
 const YIELDING_BYTES_MAX: u64 = 17 << 20;
 
-/// Whoever waited for room is woken when so few bytes are left to be written.
+/// A producer that paused for backpressure is woken when the queue drops below this size.
 const LOW_WATER_BYTES: u64 = 2 << 20;
 
-/// What the thread has.
+/// The state of the disk thread.
 pub(super) struct Worker {
     jobs: Receiver<Job>,
     reports: Sender<Report>,
     waker: Option<Arc<Waker>>,
     pending_bytes: Arc<AtomicU64>,
-    /// Open files; what has failed keeps its path only.
+    /// The open files. For a file that has failed, only the path is kept.
     files: HashMap<FileId, Result<Output, PathBuf>>,
 }
 
@@ -40,9 +41,10 @@ impl Worker {
         Self { jobs, reports, waker, pending_bytes, files: HashMap::new() }
     }
 
-    /// Do what is asked for until all senders are gone.
+    /// Executes jobs until all senders are dropped.
     pub fn run(mut self) {
-        // Where there is no core to spare, the serving thread comes first. It may be forbidden, and is no need.
+        // Give the data thread priority when no core is free. This is optional and may be denied, so errors
+        // are ignored.
         let _ = rustix::process::nice(NICENESS);
         while let Ok(job) = self.jobs.recv() {
             self.perform(job);
@@ -99,7 +101,7 @@ impl Worker {
         }
     }
 
-    /// Do something to a file that is open; false if it is not, or fails.
+    /// Runs an operation on an open file. Returns false if the file is not open or the operation fails.
     fn on_open(
         &mut self,
         file: FileId,
@@ -126,7 +128,7 @@ impl Worker {
                     }
                 }
             }
-            // It was reported when it failed; it is still to be abandoned.
+            // The error was already reported. Keep the path so that the file can still be abandoned.
             Some(failed) => drop(self.files.insert(file, failed)),
             None => {}
         }
@@ -145,7 +147,7 @@ impl Worker {
     }
 
     fn report(&self, file: FileId, outcome: Outcome) {
-        // Nobody listens any more when the node ends.
+        // The receiver is gone if the node is shutting down.
         let _ = self.reports.send(Report { file, outcome });
         self.wake();
     }

@@ -1,32 +1,32 @@
-//! Waking the serving thread.
+//! Wakes the data thread from another thread.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::event::{EventfdFlags, eventfd};
 
-/// A descriptor that is readable from a [`Waker::wake`] until the next [`Waker::calm`].
+/// An eventfd that is readable from a call to [`Waker::wake`] until the next [`Waker::calm`].
 #[derive(Debug)]
 pub struct Waker(OwnedFd);
 
 impl Waker {
-    /// A waker that has not woken anybody.
+    /// Creates a waker that is not signalled.
     ///
     /// # Errors
-    /// The system refused a descriptor.
+    /// Fails if the eventfd cannot be created.
     pub fn new() -> io::Result<Self> {
         Ok(Self(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?))
     }
 
-    /// Make the descriptor readable.
+    /// Makes the descriptor readable.
     pub fn wake(&self) {
-        // It can only fail when it has been woken too often already.
+        // The write fails only if the counter is full, in which case the descriptor is already readable.
         let _ = rustix::io::write(&self.0, &1u64.to_ne_bytes());
     }
 
-    /// Let the descriptor not be readable any more.
+    /// Clears the signal, so that the descriptor is no longer readable.
     pub fn calm(&self) {
-        // It may not have been woken, which does no harm.
+        // The read fails harmlessly if the waker was not signalled.
         let _ = rustix::io::read(&self.0, &mut [0u8; 8]);
     }
 }

@@ -1,6 +1,8 @@
-//! The connection to the node that is to have the slots: a thread sends what it is given, and reads how far that node is.
+//! The connection to the target of a slot migration. A background thread sends the queued data and reads the
+//! target's progress.
 //!
-//! So the data thread only copies. The other node answers marks, each with the number that it carries, and errors.
+//! The data thread therefore only copies bytes. The target replies only to marks, by echoing the mark's
+//! number, and with errors.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -17,47 +19,48 @@ use crate::disk::Waker;
 use crate::replication::{LONG_BYTES, Piece};
 use crate::tls::TlsStream;
 
-/// Pieces handed to one system call.
+/// Maximum number of pieces per `sendmsg` call.
 const PIECES_MAX: usize = 64;
-/// Bytes read at once, and the longest answer.
+/// The size of each read, which is also the maximum length of a reply.
 const ANSWER_BYTES_MAX: usize = 4 << 10;
-/// What waits for the socket when the data thread is to go on that has stopped for it.
+/// A data thread that paused for backpressure is woken when the send queue drops to this size.
 const ROOM_BELOW_BYTES: u64 = 2 << 20;
 
-/// What both threads see.
+/// State shared by the data thread and the link thread.
 #[derive(Debug)]
 struct Shared {
-    /// Wakes the link's thread.
+    /// Wakes the link thread.
     waker: Waker,
-    /// The link's thread waits for its socket or to be woken.
+    /// True while the link thread is blocked in `poll`.
     sleeps: AtomicBool,
-    /// Bytes that the socket has taken.
+    /// Total bytes written to the socket.
     written: AtomicU64,
-    /// The mark that was answered last.
+    /// The number of the last mark that the target acknowledged.
     answered: AtomicU64,
-    /// The last mark was answered with an error that says nothing but that copies are late.
+    /// The target replied `NOACK` to the last mark, which only means that its replicas are lagging.
     is_unconfirmed: AtomicBool,
-    /// The data thread waits for the socket to take more.
+    /// The data thread wants a wakeup when the send queue has drained.
     wants_room: AtomicBool,
-    /// Why the link has ended.
+    /// The error that ended the link.
     problem: Mutex<Option<String>>,
 }
 
-/// The data thread's end of it. The connection is closed when it is dropped.
+/// The data thread's handle to the connection. Dropping it closes the connection.
 #[derive(Debug)]
 pub struct Link {
     pieces: Option<Sender<Piece>>,
     shared: Arc<Shared>,
     queued_bytes: u64,
-    /// The long pieces that the socket has not taken whole yet: their lengths, and where they end.
+    /// The length and end offset of each large piece that is not completely sent yet.
     long: VecDeque<(u64, u64)>,
 }
 
 impl Link {
-    /// Use a connected socket; `received` has been read from it. `waker` is woken when there is news.
+    /// Starts the link thread on a connected socket. `received` holds bytes that were already read from it.
+    /// `waker` is signalled on progress or failure.
     ///
     /// # Errors
-    /// The system refused a descriptor or a thread.
+    /// Fails if the socket cannot be configured, or an eventfd or thread cannot be created.
     pub fn open(
         socket: OwnedFd,
         tls: Option<TlsStream>,
@@ -65,7 +68,7 @@ impl Link {
         waker: Option<Arc<Waker>>,
     ) -> io::Result<Self> {
         rustix::io::ioctl_fionbio(&socket, true)?;
-        // A Unix socket has no such option, and needs none.
+        // Ignore errors: Unix sockets neither support nor need this option.
         let _ = net::sockopt::set_tcp_nodelay(&socket, true);
         let shared = Arc::new(Shared {
             waker: Waker::new()?,
@@ -92,26 +95,26 @@ impl Link {
         Ok(Self { pieces: Some(sender), shared, queued_bytes: 0, long: VecDeque::new() })
     }
 
-    /// Have this sent.
+    /// Queues a piece for sending.
     pub fn send(&mut self, piece: Piece) {
         let length = piece.as_ref().len();
         self.queued_bytes += length as u64;
         if length >= LONG_BYTES {
             self.long.push_back((length as u64, self.queued_bytes));
         }
-        // Who has ended has said why.
+        // If the thread has exited, it has already recorded the error.
         let _ = self.pieces.as_ref().map(|pieces| pieces.send(piece));
         if self.shared.sleeps.swap(false, Ordering::SeqCst) {
             self.shared.waker.wake();
         }
     }
 
-    /// Bytes that the socket has not taken yet.
+    /// Returns the number of queued bytes not yet written to the socket.
     pub fn waiting_bytes(&self) -> u64 {
         self.queued_bytes - self.shared.written.load(Ordering::SeqCst)
     }
 
-    /// The same but for the longest piece, which can't be sent but whole.
+    /// Returns the number of queued bytes, excluding the largest piece, which cannot be split.
     pub fn excess_bytes(&mut self) -> u64 {
         let written = self.shared.written.load(Ordering::SeqCst);
         while self.long.front().is_some_and(|(_, end)| *end <= written) {
@@ -121,22 +124,23 @@ impl Link {
         (self.queued_bytes - written).saturating_sub(longest.unwrap_or(0))
     }
 
-    /// Have the data thread woken when the socket has taken most of what waits.
+    /// Requests a wakeup of the data thread when most of the queue has been sent.
     pub fn ask_for_room(&self) {
         self.shared.wants_room.store(true, Ordering::SeqCst);
     }
 
-    /// The mark that was answered last.
+    /// Returns the number of the last mark that the target acknowledged.
     pub fn answered(&self) -> u64 {
         self.shared.answered.load(Ordering::Acquire)
     }
 
-    /// Whether the last mark has to be sent again, as copies were late.
+    /// Returns true if the last mark must be resent because the target's replicas were lagging, and clears
+    /// the flag.
     pub fn take_unconfirmed(&self) -> bool {
         self.shared.is_unconfirmed.swap(false, Ordering::AcqRel)
     }
 
-    /// Why the link has ended, if it has.
+    /// Returns the error that ended the link, if any.
     pub fn problem(&self) -> Option<String> {
         self.shared.problem.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -154,10 +158,10 @@ struct Thread {
     tls: Option<TlsStream>,
     pieces: Receiver<Piece>,
     queue: VecDeque<Piece>,
-    /// Bytes of the first piece that are sent, and of all that are not.
+    /// The bytes already sent of the first piece, and the total unsent bytes of all pieces.
     skipped: usize,
     left_bytes: u64,
-    /// The beginning of an answer.
+    /// Buffered bytes of an incomplete reply.
     input: Vec<u8>,
     shared: Arc<Shared>,
     waker: Option<Arc<Waker>>,
@@ -177,7 +181,7 @@ impl Thread {
         }
     }
 
-    /// Send and read until the data thread drops its end.
+    /// Sends data and reads replies until the data thread drops its handle.
     fn serve(&mut self) -> Result<(), String> {
         loop {
             self.read_answers()?;
@@ -187,7 +191,7 @@ impl Thread {
             let has_room = self.write().map_err(|error| format!("the target can't be reached: {error}"))?;
             if has_room {
                 self.shared.sleeps.store(true, Ordering::SeqCst);
-                // What was sent just before that has woken nobody.
+                // Check again: a piece queued just before `sleeps` was set did not trigger a wakeup.
                 if !self.fetch() {
                     return Ok(());
                 }
@@ -205,7 +209,7 @@ impl Thread {
         }
     }
 
-    /// Take over what the data thread has given; false when it will give no more.
+    /// Moves pieces from the channel to the send queue. Returns false if the channel is closed.
     fn fetch(&mut self) -> bool {
         loop {
             match self.pieces.try_recv() {
@@ -219,7 +223,7 @@ impl Thread {
         }
     }
 
-    /// Send what the socket takes; whether that was all.
+    /// Writes as much as the socket accepts. Returns true if everything was sent.
     fn write(&mut self) -> io::Result<bool> {
         if let Some(tls) = &mut self.tls {
             match tls.flush(&self.socket) {
@@ -317,7 +321,7 @@ mod tests {
 
     use super::*;
 
-    /// Wait for what the link's thread has to say.
+    /// Blocks until the link thread signals the waker.
     fn wait(waker: &Waker) {
         poll(&mut [PollFd::new(waker, PollFlags::IN)], None).unwrap();
         waker.calm();
@@ -344,7 +348,7 @@ mod tests {
         assert!(received == expected);
         wait(&waker);
         while link.waiting_bytes() > 0 {
-            // The thread counts when the system has taken what the test has read already.
+            // The thread may update its counter after the test has already read the bytes.
             std::thread::yield_now();
         }
         drop(link);

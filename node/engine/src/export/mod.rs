@@ -1,8 +1,10 @@
-//! Slots on their way to another node, which is to serve them: all their keys, and every change from then on.
+//! The source side of slot migration: sends all keys of some slots, and every later change to them, to the
+//! target node.
 //!
-//! A [`Walk`] writes the keys as commands, a [`Tap`](crate::replication::Tap) takes the changes from the stream, both into
-//! one row, and a [`Link`] sends that from a thread of its own. When little is left, writes to these slots are paused, and
-//! when the other node has answered the mark behind the last one, it has all.
+//! A [`Walk`] serializes the keys as commands and a [`Tap`](crate::replication::Tap) copies changes from the
+//! replication stream. Both write to one ordered queue, which a [`Link`] sends from a background thread. When
+//! the target has nearly caught up, writes to the slots are paused. The migration is complete once the target
+//! acknowledges the mark that follows the last write.
 
 mod link;
 mod sending;
@@ -19,51 +21,53 @@ use crate::image::Pacer;
 use crate::keyspace::Keyspace;
 use crate::slot::{SlotIndex, SlotSet};
 
-/// Slots on their way to another node.
+/// The state of an outgoing slot migration.
 #[derive(Debug)]
 pub struct Export {
     slots: SlotSet,
-    /// `None`: all keys are out.
+    /// `None` once all keys have been sent.
     walk: Option<Walk>,
-    /// Takes what is written; without one, the owner does.
+    /// The connection to the target. If it is `None`, the caller consumes the output.
     link: Option<Link>,
-    /// Nothing more is written; what came of it is still to be asked about.
+    /// True once sending has stopped. The final state can still be queried.
     is_over: bool,
     pub pacer: Pacer,
     keys_total: u64,
     keys_sent: u64,
-    /// How many marks were sent: each carries its number.
+    /// The number of marks sent. A mark is a numbered progress probe that the target echoes.
     marks: u64,
-    /// Bytes behind the last one, and when it was sent; on the monotonic clock.
+    /// The output offset of the last mark, and when it was sent on the monotonic clock.
     marked: u64,
     marked_us: u64,
-    /// The mark that was answered last.
+    /// The number of the last mark that the target acknowledged.
     answered: u64,
-    /// Marks that were sent before writes paused. Their answers say nothing of the copies that the other node has now.
+    /// The number of marks sent before writes were paused. Their acknowledgements do not cover the replicas
+    /// that the target has now.
     marks_before_pause: u64,
-    /// Bytes that the other node has executed.
+    /// The number of bytes that the target has executed.
     executed: u64,
-    /// Since when more has waited for the socket than the soft limit allows.
+    /// The time since which the send queue has exceeded the soft limit.
     over_soft_limit_since_us: Option<u64>,
     pub was_level: bool,
     problem: Option<String>,
 }
 
-/// How far an export is.
+/// The progress of an export.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExportState {
     pub keys_total: u64,
     pub keys_sent: u64,
-    /// Bytes of keys and changes that the other node has not executed yet.
+    /// Bytes of keys and changes that the target has not executed yet.
     pub bytes_behind: u64,
-    /// Writes are paused, and the other node has executed all of them.
+    /// True if writes are paused and the target has executed all earlier writes.
     pub is_level: bool,
-    /// Why it has ended.
+    /// The error that ended the export, if any.
     pub problem: Option<String>,
 }
 
 impl Export {
-    /// An export of slots; how keys are used is told if `policy` goes by that.
+    /// Creates an export of `slots`. Idle times or access frequencies are sent too if the eviction `policy`
+    /// uses them.
     pub fn new(slots: SlotSet, keyspace: &Keyspace, policy: Policy) -> Self {
         let database = keyspace.database(0);
         let keys_total = slots.iter().map(|slot| database.slot_len(slot) as u64).sum();
@@ -87,22 +91,23 @@ impl Export {
         }
     }
 
-    /// The same over a connection.
+    /// Attaches the connection to the target.
     pub fn over(self, link: Link) -> Self {
         Self { link: Some(link), ..self }
     }
 
-    /// Whether there are keys that have yet to be sent.
+    /// Returns true if some keys have not been sent yet.
     pub fn has_keys(&self) -> bool {
         self.walk.is_some()
     }
 
-    /// Whether nothing more is sent, though it is still to be asked about.
+    /// Returns true once sending has stopped. The final state can still be queried.
     pub fn is_over(&self) -> bool {
         self.is_over
     }
 
-    /// How far it is, when so much has been `taken` from the stream, if anything is still; `is_paused`: writes to its slots wait.
+    /// Returns the progress. `taken` is the number of bytes that the tap has collected, or `None` if there is
+    /// no tap any more. `is_paused` is true if writes to the slots are paused.
     pub fn state(&self, taken: Option<u64>, is_paused: bool) -> ExportState {
         ExportState {
             keys_total: self.keys_total,
@@ -117,28 +122,27 @@ impl Export {
         }
     }
 
-    /// Bytes that wait for the socket.
+    /// Returns the number of bytes queued for the socket.
     pub fn waiting_bytes(&self) -> u64 {
         self.link.as_ref().map_or(0, Link::waiting_bytes)
     }
 
-    /// Writes to its slots wait from now on.
+    /// Records that writes to the slots are now paused.
     pub fn note_pause(&mut self) {
         self.marks_before_pause = self.marks;
     }
 
-    /// Write nothing more; a `problem` is why that is so before the end.
+    /// Stops sending. `problem` is the error if the export ends prematurely.
     pub fn close(&mut self, problem: Option<&str>) {
         (self.is_over, self.link, self.walk) = (true, None, None);
         self.problem = problem.map(str::to_owned);
     }
 
-    /// Its slots.
     pub fn slots(&self) -> &SlotSet {
         &self.slots
     }
 
-    /// Whether a slot is one of them.
+    /// Returns true if `slot` is being exported.
     #[inline]
     pub fn includes(&self, slot: SlotIndex) -> bool {
         self.slots.contains(slot)

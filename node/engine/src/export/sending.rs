@@ -1,23 +1,23 @@
-//! Writing the keys of an export, and handing over what was written.
+//! Serializes an export's keys and passes the output to the link thread.
 
 use super::{Export, Walk, WalkProgress};
 use crate::config::OutputLimit;
 use crate::keyspace::{HashedKey, Keyspace};
 use crate::replication::{Piece, Tap, write_command};
 
-/// Room that a piece has before it grows.
+/// The initial capacity of an output piece.
 const PIECE_BYTES: usize = 64 << 10;
-/// Bytes that are worth being handed over.
+/// The minimum amount of output worth passing to the link thread during the walk.
 const PORTION_BYTES: u64 = 256 << 10;
-/// Bytes that may wait for the socket before the walk waits.
+/// Backpressure threshold: the walk pauses while this many bytes are queued for the socket.
 const AHEAD_BYTES_MAX: u64 = 8 << 20;
-/// How often the other node is asked how far it is, while keys are sent, and when only changes follow: the pause begins when
-/// little is left.
+/// The interval between progress marks while keys are being sent, and once only changes remain. The latter is
+/// shorter because writes are paused only when the lag is small.
 const MARK_INTERVAL_US: u64 = 5_000;
 const MARK_INTERVAL_AT_END_US: u64 = 1_000;
 
 impl Export {
-    /// Write about `bytes_max` bytes of the keys that are on their way, if there are any more.
+    /// Serializes roughly `bytes_max` bytes of the remaining keys.
     pub fn write(&mut self, keyspace: &Keyspace, tap: &mut Tap, bytes_max: usize) -> WalkProgress {
         let Some(walk) = &mut self.walk else {
             return WalkProgress { is_complete: true, ..WalkProgress::default() };
@@ -33,12 +33,13 @@ impl Export {
         progress
     }
 
-    /// Whether a slot is half out: commands that write have to ask for their keys.
+    /// Returns true if a slot is partially sent, so write commands must call [`Self::bring_forward`] for
+    /// their keys.
     pub fn is_within_slot(&self) -> bool {
         self.walk.as_ref().is_some_and(Walk::is_within_slot)
     }
 
-    /// See that the other node has a key before a command uses it; see [`Walk::bring_forward`].
+    /// Ensures that a key is sent to the target before a command uses it. See [`Walk::bring_forward`].
     pub fn bring_forward(
         &mut self,
         keyspace: &Keyspace,
@@ -51,7 +52,8 @@ impl Export {
         walk.is_none_or(|walk| walk.bring_forward(keyspace, tap, key, is_removed, cannot_wait))
     }
 
-    /// Whether the socket has taken most of what was written. If not, the data thread is woken when it has.
+    /// Returns true if the send queue is short enough for the walk to continue. Otherwise the data thread is
+    /// woken when it has drained.
     pub fn has_room(&mut self, tap: &mut Tap) -> bool {
         let Some(link) = &mut self.link else { return true };
         if tap.waiting_bytes() >= PORTION_BYTES {
@@ -61,15 +63,15 @@ impl Export {
             return true;
         }
         link.ask_for_room();
-        // The socket may have taken all just before it was asked.
+        // Check again: the queue may have drained just before the wakeup was requested.
         link.waiting_bytes() < AHEAD_BYTES_MAX
     }
 
-    /// Hand all over that was written, and see how far the other node is. `is_urgent`: writes to its slots wait for that. No
-    /// more may wait than `limit` allows, as for a replica.
+    /// Passes all output to the link thread and updates the target's progress. `is_urgent` is true while
+    /// writes to the slots are paused. `limit` bounds the send queue, as it does for a replica.
     ///
     /// # Errors
-    /// Why it can't go on.
+    /// Returns the reason why the export cannot continue.
     pub fn hand_over(
         &mut self,
         tap: &mut Tap,
@@ -102,7 +104,7 @@ impl Export {
             write_command(&mut mark, words.into_iter());
             link.send(Piece::Bytes(mark));
         }
-        // No more may wait than a replica may leave unread.
+        // Apply the output buffer limit for replicas.
         let waiting_bytes = link.excess_bytes();
         let is_over_soft = limit.soft_bytes > 0 && waiting_bytes > limit.soft_bytes;
         let since_us = is_over_soft.then(|| self.over_soft_limit_since_us.unwrap_or(now_us));

@@ -1,4 +1,4 @@
-//! Slots that move from one node to another, over a connection.
+//! Tests of slot migration between two nodes over a real connection.
 
 use super::{Export, ExportState, Link};
 use crate::clients::SessionFlags;
@@ -9,7 +9,7 @@ use crate::server::Core;
 use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet, key_slot};
 use crate::testing::{Host, Wire};
 
-/// Two nodes: the first has all slots below half of them, and is to give that of `{moved}` to the second.
+/// Two nodes. The source owns the lower half of the slots and migrates the slot of `{moved}` to the target.
 struct Pair {
     source: Host,
     target: Host,
@@ -38,7 +38,7 @@ impl Pair {
         Self { source, target }
     }
 
-    /// A connection on which the target takes slots.
+    /// Opens an import link to the target.
     fn link(&mut self, number: u64) -> Wire {
         let mut wire = self.target.connect();
         wire.send_bytes(b"*3\r\n$4\r\nAUTH\r\n$19\r\ninternal connection\r\n$6\r\nsecret\r\n");
@@ -56,7 +56,7 @@ impl Pair {
         server.begin_export(keyspace, export);
     }
 
-    /// Let both go on until the export's state is as it is to be.
+    /// Runs both nodes until the export's state satisfies `is_reached`.
     fn run_until(&mut self, is_reached: impl Fn(&ExportState) -> bool) -> ExportState {
         for _ in 0..1_000_000 {
             self.source.turn();
@@ -81,7 +81,7 @@ impl Pair {
         self.source.turn();
     }
 
-    /// The charter gives the slot to the target.
+    /// Applies a cluster map in which the target owns the slot.
     fn hand_over(&mut self) {
         self.target.set_topology(topology(1, true, false));
         self.source.set_topology(topology(0, true, false));
@@ -102,7 +102,7 @@ fn a_slot_moves_with_its_changes_and_its_clients() {
         pair.source.run(&mut client, &format!("RPUSH {{moved}}{index} c\nDEL {{moved}}s{index}"));
         pair.target.turn();
     }
-    // What is on its way is neither seen nor counted.
+    // Keys that are being imported are invisible and not counted.
     let seen =
         pair.target.run(&mut there, "DBSIZE\nSCAN 0 COUNT 100000\nRANDOMKEY\nKEYS *\nGET {moved}s1000");
     let redirect = format!("-MOVED {} source:1\r\n", moved().get());
@@ -110,7 +110,7 @@ fn a_slot_moves_with_its_changes_and_its_clients() {
     pair.run_until(|state| state.keys_sent == state.keys_total && state.bytes_behind == 0);
     pair.pause();
     pair.run_until(|state| state.is_level);
-    // Only writes to the slot wait.
+    // Only writes to the migrating slot are paused.
     assert_eq!(pair.source.run(&mut client, "SET {moved}new 1"), "");
     assert_eq!(
         pair.source.run(&mut other, "LLEN {moved}0\nSET a 1\nPUBLISH c m"),
@@ -152,7 +152,7 @@ fn the_other_node_is_level_when_enough_of_its_copies_are() {
     pair.pause();
     let begun = std::time::Instant::now();
     while begun.elapsed().as_millis() < 100 {
-        // It has no copies: its answers are errors, and it is asked again.
+        // The target has no replicas, so it replies `NOACK` and the mark is resent.
         assert!(!pair.run_until(|_| true).is_level);
     }
     pair.target.core.server.config.replication.consistency = Consistency::Eventual;
@@ -174,7 +174,7 @@ fn the_other_node_is_level_when_a_copy_that_counts_is_though_clients_wait_for_no
     while begun.elapsed().as_millis() < 100 {
         assert!(!pair.run_until(|_| true).is_level);
     }
-    // It has ended, and the charter names none.
+    // The replica has exited, and the cluster map's in-sync set is now empty.
     pair.target.core.server.replication.copies.sync_set = Some(Vec::new());
     assert_eq!(pair.run_until(|state| state.is_level).problem, None);
 }
@@ -190,7 +190,8 @@ fn the_other_node_is_asked_in_the_pause_for_the_copies_that_it_has_then() {
     pair.source.run(&mut client, "SET {moved} 1");
     pair.begin();
     pair.run_until(|state| state.keys_sent == state.keys_total && state.bytes_behind == 0);
-    // It begins to follow, and counts a moment later: what came before that it may lack.
+    // A replica connects and joins the in-sync set shortly afterwards. It may lack the data that arrived
+    // earlier.
     let mut replica = pair.target.connect();
     pair.target.run(&mut replica, &format!("REPLCONF pycluster-run {}", "a".repeat(40)));
     pair.target.run(&mut replica, "PSYNC ? -1");
@@ -264,7 +265,7 @@ fn keys_of_slots_that_are_elsewhere_are_hidden_and_removed_without_an_event() {
     assert_eq!(replicated.matches("{moved}").count(), 300);
     host.turn();
     assert_eq!(listener.received(), "");
-    // It comes back: who has watched a key there has to begin again.
+    // The slot returns to this node. A transaction that watched one of its keys must abort.
     host.set_topology(topology(0, false, false));
     assert_eq!(host.run(&mut watcher, "MULTI\nGET {moved}7\nEXEC"), "+OK\r\n+QUEUED\r\n*-1\r\n");
 }

@@ -1,13 +1,15 @@
-//! How keys are used, for the node that they are sent to: it would take all of them for just used.
+//! Sends the idle time or access frequency of migrated keys. Without them, the target would treat every key
+//! as just accessed.
 
 use crate::evict::{AccessClock, LFU_COUNT_INITIAL, Policy, Tracked};
 use crate::keyspace::EntryRef;
 use crate::replication::{Tap, write_word, write_words_count};
 
-/// Gathers that of some keys for one command.
+/// Batches the access statistics of several keys into one command.
 #[derive(Debug)]
 pub(super) struct Uses {
-    /// What the policy goes by: a word of the command, and the value that a new key has in any case.
+    /// The statistic that the eviction policy uses: its keyword, and the default value for a new key, which
+    /// need not be sent.
     kind: Option<(&'static [u8], u64)>,
     words: Vec<u8>,
     words_count: usize,
@@ -26,7 +28,7 @@ impl Uses {
         Self { kind, words: Vec::new(), words_count: 0 }
     }
 
-    /// Note how a key is used that was sent.
+    /// Records the access statistic of a key that was just sent.
     pub fn note(&mut self, entry: EntryRef<'_>, clock: &AccessClock) {
         let Some((name, usual)) = self.kind else { return };
         let value = match name {
@@ -40,7 +42,7 @@ impl Uses {
         }
     }
 
-    /// Write what was noted.
+    /// Writes the recorded statistics as one command.
     pub fn write(&mut self, tap: &mut Tap) {
         let Some((name, _)) = self.kind.filter(|_| self.words_count > 0) else { return };
         let head: [&[u8]; 4] = [b"CLUSTER", b"IMPORTLINK", b"USED", name];

@@ -1,8 +1,9 @@
-//! The walk over the keys of slots that another node is to have: it writes the commands that make them.
+//! Iterates over the keys of migrating slots and serializes them as commands.
 //!
-//! There is no moment of which this is the image. From when the walk comes to a slot, the changes to its keys are sent too,
-//! and a key that a command is about to use is sent before it ([`Walk::bring_forward`]): so what the other node has is
-//! always what was here when the last command was. Slots that are still to come cost nothing.
+//! This is not a point-in-time snapshot. Once the walk reaches a slot, changes to that slot's keys are
+//! forwarded too, and a key that a command is about to use is sent first ([`Walk::bring_forward`]). The
+//! target therefore always holds each key as it was on the source at the last forwarded command. Slots that
+//! the walk has not reached add no overhead.
 
 use std::collections::VecDeque;
 
@@ -14,15 +15,15 @@ use crate::replication::{Tap, write_word, write_words_count};
 use crate::segmented::KeyTable;
 use crate::slot::{SlotIndex, SlotSet};
 
-/// Entries looked at in a row: together their cache misses take as long as one.
+/// The number of entries prefetched together, so that their cache misses overlap.
 const BATCH_ENTRIES: usize = 16;
-/// Strings from this length on are sent from where they lie.
+/// Strings of at least this length are shared with the keyspace instead of being copied.
 const SHARED_BYTES_MIN: usize = 16 << 10;
 
-/// How far the walk is.
+/// The state of the iteration.
 #[derive(Debug)]
 pub struct Walk {
-    /// Slots that are still to come.
+    /// The slots that have not been started yet.
     left: SlotSet,
     current: Option<Current>,
     writer: KeyWriter,
@@ -30,12 +31,12 @@ pub struct Walk {
     pub keys_sent: u64,
 }
 
-/// What became of a step.
+/// The result of one step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WalkProgress {
-    /// All keys are out.
+    /// All keys have been sent.
     pub is_complete: bool,
-    /// A large value is out for which commands may wait.
+    /// A large value has been sent completely, so commands that wait for it can resume.
     pub is_released: bool,
 }
 
@@ -43,14 +44,16 @@ pub struct WalkProgress {
 #[derive(Debug)]
 struct Current {
     slot: SlotIndex,
-    /// Keys before this place are out; `None`: all are, but for large ones.
+    /// The scan cursor: keys before it have been sent, except those in `large`. `None` once the scan is
+    /// complete.
     cursor: Option<u64>,
-    /// Keys behind it that are out, or that the other node makes by commands.
+    /// Keys ahead of the cursor that were sent early, or that forwarded commands create on the target.
     ahead: KeyTable<()>,
-    /// Large values that come next. Of the first one a part may be out.
+    /// Large values to send next. The first one may be partially sent.
     large: VecDeque<Box<[u8]>>,
     is_first_begun: bool,
-    /// Commands that write have used it since it was begun. A table that grows has the walk meet some keys twice.
+    /// True if a write command has touched the slot since its scan began. If the table grows, the scan may
+    /// visit some keys twice.
     is_used: bool,
 }
 
@@ -72,7 +75,7 @@ impl Current {
             || self.ahead.get(0, key).is_some()
     }
 
-    /// Take a large value off the list.
+    /// Removes a key from the queue of large values.
     fn forget_large(&mut self, key: &[u8]) {
         if self.large.front().is_some_and(|first| **first == *key) {
             self.is_first_begun = false;
@@ -82,7 +85,8 @@ impl Current {
 }
 
 impl Walk {
-    /// A walk over these slots, which also tells how keys are used if `policy` goes by that.
+    /// Creates a walk over `slots`. It also sends idle times or access frequencies if the eviction `policy`
+    /// uses them.
     pub fn new(slots: SlotSet, policy: Policy) -> Self {
         Self {
             left: slots,
@@ -93,12 +97,13 @@ impl Walk {
         }
     }
 
-    /// Whether a slot is half out: commands that write have to ask for their keys.
+    /// Returns true if a slot is partially sent, so write commands must call [`Self::bring_forward`] for
+    /// their keys.
     pub fn is_within_slot(&self) -> bool {
         self.current.is_some()
     }
 
-    /// Write about `bytes_max` bytes more.
+    /// Serializes roughly `bytes_max` more bytes.
     pub fn step(&mut self, keyspace: &Keyspace, tap: &mut Tap, bytes_max: usize) -> WalkProgress {
         let database = keyspace.database(0);
         let end = tap.taken_bytes() + bytes_max as u64;
@@ -125,7 +130,7 @@ impl Walk {
         WalkProgress { is_complete: false, is_released }
     }
 
-    /// Write the next few keys of the slot.
+    /// Serializes the next batch of keys of the current slot.
     fn write_batch(&mut self, keyspace: &Keyspace, tap: &mut Tap) {
         let Some(current) = &mut self.current else { return };
         let database = keyspace.database(0);
@@ -153,12 +158,12 @@ impl Walk {
         self.uses.write(tap);
     }
 
-    /// Write more of the first of the large values; whether it is out.
+    /// Serializes more of the first large value. Returns true when it is complete.
     fn write_large(&mut self, keyspace: &Keyspace, tap: &mut Tap, bytes_max: usize) -> bool {
         let Some(current) = &mut self.current else { return false };
         let Some(first) = current.large.front() else { return false };
         let key = keyspace.hash_key(first);
-        // It may have expired, or been evicted, and the other node knows that.
+        // The key may have expired or been evicted. In that case its deletion has been forwarded.
         if let Some(entry) = keyspace.database(0).find(&key) {
             if !std::mem::replace(&mut current.is_first_begun, true) {
                 self.writer.begin();
@@ -172,7 +177,7 @@ impl Walk {
             self.uses.note(entry, &keyspace.access_clock);
             self.uses.write(tap);
             self.keys_sent += 1;
-            // A command may have brought it forward, and the walk is still to come there.
+            // The key may have been sent early, in which case the scan must skip it later.
             current.ahead.get_or_insert(0, &key, || ());
         }
         current.large.pop_front();
@@ -180,8 +185,11 @@ impl Walk {
         true
     }
 
-    /// See that a key is out before a command uses it, which is sent as a command; `is_removed`: it uses nothing of it.
-    /// False if the value is large: it comes next, and the command has to wait. If it `cannot_wait`, all is written now.
+    /// Ensures that a key is sent before a forwarded command uses it. `is_removed` means that the command
+    /// discards the old value, so it need not be sent.
+    ///
+    /// Returns false if the value is large: it is then queued next, and the command must wait. With
+    /// `cannot_wait`, the value is serialized immediately instead.
     pub fn bring_forward(
         &mut self,
         keyspace: &Keyspace,
@@ -200,7 +208,7 @@ impl Walk {
         }
         if let Some(entry) = database.find(key).filter(|_| !is_removed) {
             if !entry.is_large() {
-                // The writer may be in the middle of a large value.
+                // Use a new writer, because `self.writer` may be in the middle of a large value.
                 write(&mut KeyWriter::for_import(), tap, entry, true);
             } else if cannot_wait {
                 if current.large.front().is_none_or(|first| **first != *key.bytes) {
@@ -227,7 +235,8 @@ impl Walk {
     }
 }
 
-/// Write a key whole. What the other node may have of it goes first: a command that adds would add to that.
+/// Serializes a complete key. If the target may already have it, a collection is deleted first, because the
+/// commands would add to the existing members.
 fn write(writer: &mut KeyWriter, tap: &mut Tap, entry: EntryRef<'_>, may_be_there: bool) {
     if entry.value_type() != ValueType::String {
         if may_be_there {

@@ -1,4 +1,4 @@
-//! An image on its way to a file.
+//! Writes a snapshot to a file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -6,23 +6,23 @@ use std::path::{Path, PathBuf};
 use crate::disk::{Data, Disk, FileId, FilePlan, Job, Opening, PageCache, RdbPlan};
 use crate::rdb::Piece;
 
-/// Bytes handed to the disk's thread at most before the walk waits for it. What has to be written because it changes
-/// is handed over all the same.
+/// Backpressure threshold: the walk pauses while this many bytes are queued for the disk thread. Entries that
+/// are about to change are written regardless.
 const PENDING_BYTES_MAX: u64 = 16 << 20;
-/// Bytes after which the system is asked to write them.
+/// Writeback is started after every so many bytes.
 const SYNC_EVERY_BYTES: u64 = 8 << 20;
 
-/// How an image is written to a file.
+/// Options for writing a snapshot to a file.
 #[derive(Clone, Debug)]
 pub struct FileSettings {
-    /// The file's name when it is whole.
+    /// The final path of the completed file.
     pub path: PathBuf,
     pub rdb: RdbPlan,
     pub sync_on_the_way: bool,
     pub cache: PageCache,
 }
 
-/// A file that takes an image.
+/// A snapshot sink that writes to a file.
 #[derive(Debug)]
 pub struct FileSink {
     pub file: FileId,
@@ -30,10 +30,10 @@ pub struct FileSink {
 }
 
 impl FileSink {
-    /// Open a temporary file beside the one that it is to become.
+    /// Opens a temporary file in the directory of the final path.
     ///
     /// # Errors
-    /// The system refused a thread; what it refuses later is reported by the disk.
+    /// Fails if the disk thread cannot be spawned. I/O errors arrive later, as reports from `disk`.
     pub fn open(disk: &mut Disk, settings: FileSettings) -> io::Result<Self> {
         let FileSettings { path, rdb, sync_on_the_way, cache } = settings;
         let file = disk.next_file();
@@ -48,51 +48,51 @@ impl FileSink {
         Ok(Self { file, path })
     }
 
-    /// Whether the walk has to wait.
+    /// Returns true if the walk must pause until the disk thread catches up.
     pub fn is_full(&self, disk: &Disk) -> bool {
         disk.pending_bytes() >= PENDING_BYTES_MAX
     }
 
-    /// Hand a part of the image over.
+    /// Queues part of the snapshot for writing.
     ///
     /// # Errors
-    /// The disk's thread has ended.
+    /// Fails if the disk thread has exited.
     pub fn write(&self, disk: &mut Disk, pieces: Vec<Piece>) -> io::Result<()> {
         disk.submit(Job::Write(self.file, Data::Pieces(pieces)))
     }
 
-    /// Have the whole file take its name; it will be reported.
+    /// Queues the fsync and rename of the completed file. The result arrives as a report from `disk`.
     ///
     /// # Errors
-    /// The disk's thread has ended.
+    /// Fails if the disk thread has exited.
     pub fn publish(&self, disk: &mut Disk) -> io::Result<()> {
         disk.submit(Job::Publish(self.file, self.path.clone()))
     }
 
-    /// Give the file up.
+    /// Queues the deletion of the temporary file.
     ///
     /// # Errors
-    /// The disk's thread has ended.
+    /// Fails if the disk thread has exited.
     pub fn abandon(&self, disk: &mut Disk) -> io::Result<()> {
         disk.submit(Job::Abandon(self.file))
     }
 }
 
-/// A name for a file that is to become `path`, of this process alone.
+/// Returns this process's temporary file name in the directory of `path`.
 fn temporary_path(path: &Path) -> PathBuf {
     path.with_file_name(format!("temp-{}.rdb", std::process::id()))
 }
 
-/// Remove the temporary files that processes left in `directory` which did not come to an end.
+/// Deletes the temporary RDB files that dead processes left in `directory`.
 ///
 /// # Errors
-/// The directory can't be read, or a file in it can't be removed.
+/// Fails if the directory cannot be read or a file cannot be deleted.
 pub fn remove_stale_files(directory: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let name = entry?.file_name();
         let owner = name.to_str().and_then(|name| name.strip_prefix("temp-")?.strip_suffix(".rdb"));
         let Some(owner) = owner.and_then(|owner| owner.parse::<u32>().ok()) else { continue };
-        // One of our own number is a former process's: ours has not written any yet.
+        // A file with our own PID belongs to an earlier process, because this one has not written any yet.
         if owner == std::process::id() || !Path::new("/proc").join(owner.to_string()).exists() {
             std::fs::remove_file(directory.join(&name))?;
         }

@@ -1,7 +1,7 @@
-//! Images of the keyspace on their way out: to a file, or to replicas.
+//! Delivers snapshots of the keyspace to a file or to replicas.
 //!
-//! The keyspace writes an image (`keyspace/image.rs`), and `server/images/` gives it time, as a [`Pacer`] allows, and takes its
-//! output to a [`Sink`]. One image is on its way at a time.
+//! The keyspace serializes the snapshot (`keyspace/image.rs`). `server/images/` runs that work in time slices
+//! granted by a [`Pacer`] and passes the output to a [`Sink`]. At most one snapshot is in progress at a time.
 
 mod file;
 mod pacer;
@@ -19,17 +19,17 @@ use crate::clients::{ClientKey, Clients, Waiting};
 use crate::clock::{Now, monotonic_us};
 use crate::disk::{Disk, Waker};
 
-/// Where an image goes.
+/// The destination of a snapshot.
 #[derive(Debug)]
 pub enum Sink {
     File(FileSink),
     Replicas(ReplicaSink),
 }
 
-/// Why there is an image on its way.
+/// The reason for taking a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// The dump file: SAVE, BGSAVE, a save point, the end of the node.
+    /// The RDB file: `SAVE`, `BGSAVE`, a save point or shutdown.
     Save,
     /// The base of the append-only file.
     Rewrite,
@@ -37,42 +37,42 @@ pub enum Purpose {
     Sync,
 }
 
-/// The image on its way.
+/// The snapshot in progress.
 #[derive(Debug)]
 pub struct Running {
     pub purpose: Purpose,
     pub sink: Sink,
-    /// When it was begun, on the monotonic clock.
+    /// The start time, on the monotonic clock.
     pub begun_us: u64,
-    /// Every key has left the keyspace; the sink has yet to say that it is through.
+    /// True once all keys are serialized. The sink has yet to confirm completion.
     pub complete: bool,
 }
 
 impl Running {
-    /// One that begins now.
+    /// Creates the state of a snapshot that starts now.
     pub fn new(purpose: Purpose, sink: Sink) -> Self {
         Self { purpose, sink, begun_us: monotonic_us(), complete: false }
     }
 
-    /// Seconds since it was begun, if it is for replicas.
+    /// Returns the elapsed seconds if this snapshot is for a full sync.
     pub fn sync_s(&self, now: Now) -> Option<i64> {
         let elapsed_us = now.monotonic_us.saturating_sub(self.begun_us);
         (self.purpose == Purpose::Sync).then_some((elapsed_us / 1_000_000) as i64)
     }
 }
 
-/// All about images.
+/// The node's snapshot state: the running snapshot, the disk thread and the pacer.
 #[derive(Debug)]
 pub struct Images {
     pub running: Option<Running>,
     pub disk: Disk,
     pub pacer: Pacer,
-    /// Clients whose commands wait for a large value to be out.
+    /// Clients whose commands are blocked until a large value has been serialized.
     waiting: Vec<ClientKey>,
 }
 
 impl Images {
-    /// No image. `waker` is woken when there are reports of files.
+    /// Creates the idle state. `waker` is signalled when the disk thread has reports.
     pub fn new(waker: Option<Arc<Waker>>) -> Self {
         Self {
             running: None,
@@ -82,7 +82,7 @@ impl Images {
         }
     }
 
-    /// Bytes of snapshots that wait for the disk, or are buffered for replicas.
+    /// Returns the snapshot bytes that are queued for the disk or buffered for replicas.
     pub fn pending_bytes(&self) -> u64 {
         let buffered_bytes = match self.running.as_ref().map(|running| &running.sink) {
             Some(Sink::Replicas(replicas)) => replicas.buffered_bytes(),
@@ -91,12 +91,12 @@ impl Images {
         self.disk.pending_bytes() + buffered_bytes
     }
 
-    /// Let a client wait until a large value has come out.
+    /// Registers a client that is blocked until a large value has been serialized.
     pub fn wait(&mut self, client: ClientKey) {
         self.waiting.push(client);
     }
 
-    /// Let those go on who wait for a large value to be out, or for a key to have been moved.
+    /// Resumes the clients that are blocked until a large value is serialized or a key is migrated.
     pub fn release_waiting(&mut self, clients: &mut Clients) {
         for key in std::mem::take(&mut self.waiting) {
             if let Some(client) = clients.get_mut(key)

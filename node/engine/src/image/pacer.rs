@@ -1,35 +1,37 @@
-//! How much of the thread's time an image gets.
+//! Limits the share of the data thread's time that a snapshot may use.
 
-/// The longest slice while no client is served: what is asked meanwhile waits for it.
+/// The longest slice while the node is idle. A request that arrives during a slice waits for it to end.
 const IDLE_SLICE_US: u64 = 400;
-/// The same where clients were served a moment ago, so that others are probably near.
+/// The shorter slice that applies within `BETWEEN_US` of the last request, when more requests are likely.
 const BETWEEN_SLICE_US: u64 = 200;
 const BETWEEN_US: u64 = 1_000;
-/// The longest slice while clients are served, and what is not worth a slice.
+/// The longest slice under client traffic, and the shortest slice that is worth running.
 const BUSY_SLICE_US: u64 = 300;
 const BUSY_SLICE_US_MIN: u64 = 20;
-/// Time that can be saved up, and owed, in hundredths of a microsecond: percents of short times are no less.
+/// The maximum credit and the maximum debt. The unit is a hundredth of a microsecond, so that percentages of
+/// short intervals are not rounded away.
 const CREDIT_MAX: i64 = 60_000;
 
-/// Gives slices of time: a share of it while clients are served, and all of it while none is.
+/// Grants time slices from a token bucket: a share of the time under client traffic, and all of it when the
+/// node is idle.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pacer {
     /// When a client was last served, on the monotonic clock.
     served_us: u64,
-    /// When the credit was last counted.
+    /// When the credit was last updated.
     counted_us: u64,
-    /// In hundredths of a microsecond.
+    /// The available time, in hundredths of a microsecond.
     credit: i64,
 }
 
 impl Pacer {
-    /// Forget what was saved up.
+    /// Resets the credit to zero.
     pub fn restart(&mut self, now_us: u64) {
         (self.counted_us, self.credit) = (now_us, 0);
     }
 
-    /// How long an image may be worked on now, in microseconds. `traffic`: clients were served just now, and an image
-    /// gets the percentage `share` of the time; otherwise the time is free.
+    /// Returns how many microseconds the snapshot may run now. If `traffic` is true, clients were just served
+    /// and the snapshot is limited to `share` percent of the time. Otherwise it needs no credit.
     pub fn slice_us(&mut self, now_us: u64, share: i64, traffic: bool) -> u64 {
         let passed_us = now_us.saturating_sub(self.counted_us);
         self.counted_us = now_us;
@@ -44,9 +46,9 @@ impl Pacer {
         if credit_us < BUSY_SLICE_US_MIN { 0 } else { credit_us.min(BUSY_SLICE_US) }
     }
 
-    /// Note that so many microseconds were used.
+    /// Charges `used_us` microseconds against the credit.
     pub fn used(&mut self, used_us: u64) {
-        // Time used while no client is served is not to be made up for later.
+        // Cap the debt, so that time used while idle does not have to be repaid later.
         self.credit = (self.credit - 100 * used_us as i64).max(-CREDIT_MAX);
     }
 }
@@ -55,8 +57,8 @@ impl Pacer {
 mod tests {
     use super::*;
 
-    /// Microseconds that an image got in a second of turns in which clients were served for `served_us`, each after a
-    /// turn without any if `idle`.
+    /// Simulates one second and returns the microseconds granted to the snapshot. Each iteration serves
+    /// clients for `served_us`. With `idle`, an idle iteration follows each busy one.
     fn second(served_us: u64, idle: bool, share: i64) -> u64 {
         let mut pacer = Pacer::default();
         pacer.restart(10_000_000);

@@ -1,4 +1,4 @@
-//! The replicas that take an image.
+//! Sends a snapshot to replicas in a diskless full sync.
 
 use crate::clients::Client;
 use crate::clients::ClientKey;
@@ -11,44 +11,45 @@ use crate::rdb::opcode::CHECKSUM_BYTES;
 use std::io;
 use std::sync::Arc;
 
-/// Bytes that may wait for the slowest replica's socket before the walk waits.
+/// Backpressure threshold: the walk pauses while this many bytes are queued for the slowest replica.
 const AHEAD_BYTES_MAX: usize = 4 << 20;
 
-/// Bytes of an image that is buffered until its length is known. Who has more data is for replicas that read to a mark.
+/// Maximum size of a snapshot that is buffered in order to send its length first. Larger datasets require
+/// replicas that support an EOF marker.
 const BUFFERED_BYTES_MAX: usize = 256 << 20;
 
-/// The replicas that take an image.
+/// A snapshot sink that writes to replica connections.
 #[derive(Debug)]
 pub struct ReplicaSink {
     pub replicas: Vec<ClientKey>,
     pub framing: Framing,
 }
 
-/// How replicas see where the image ends.
+/// How the end of the snapshot is indicated to the replicas.
 #[derive(Debug)]
 pub enum Framing {
-    /// By what stands behind it.
+    /// An EOF marker follows the snapshot.
     Mark(String),
-    /// By its length, which stands in front of it. For those that have not said that they can read to a mark: tools.
+    /// The length precedes the snapshot. Used for tools that have not sent `REPLCONF CAPA EOF`.
     Length(BufferedImage),
 }
 
-/// An image that is kept until it is whole.
+/// A snapshot that is held in memory until it is complete.
 #[derive(Debug, Default)]
 pub struct BufferedImage {
     pieces: Vec<Arc<Vec<u8>>>,
     bytes: usize,
-    /// Memory of the pieces that are not shared with the keyspace.
+    /// The memory used by the pieces that are not shared with the keyspace.
     allocated_bytes: usize,
 }
 
 impl ReplicaSink {
-    /// Whether the walk has to wait for a socket.
+    /// Returns true if the walk must pause until a replica's socket drains.
     pub fn is_full(&self, clients: &Clients) -> bool {
         self.connected(clients).any(|client| client.reply.queue.len() >= AHEAD_BYTES_MAX)
     }
 
-    /// Bytes of the snapshot that are held back until its length is known.
+    /// Returns the snapshot bytes that are buffered until the length is known.
     pub fn buffered_bytes(&self) -> u64 {
         match &self.framing {
             Framing::Mark(_) => 0,
@@ -56,15 +57,15 @@ impl ReplicaSink {
         }
     }
 
-    /// Those that are still connected and want it.
+    /// Returns the replicas that are still connected.
     fn connected<'s>(&'s self, clients: &'s Clients) -> impl Iterator<Item = &'s Client> {
         self.replicas.iter().filter_map(|key| clients.get(*key))
     }
 
-    /// Hand a part of the image over.
+    /// Queues part of the snapshot for the replicas.
     ///
     /// # Errors
-    /// No replica is left, or the image is too large to be buffered.
+    /// Fails if all replicas have disconnected or the snapshot is too large to buffer.
     pub fn write(&mut self, clients: &mut Clients, pieces: Vec<Piece>) -> io::Result<()> {
         for piece in pieces {
             if let (Piece::Bytes(chunk), Framing::Length(buffered)) = (&piece, &mut self.framing) {
@@ -101,7 +102,7 @@ impl ReplicaSink {
         }
     }
 
-    /// The bytes lie once, however many replicas take them.
+    /// Queues `bytes` for every replica. They all share one allocation.
     fn queue(&self, clients: &mut Clients, bytes: &Arc<Vec<u8>>) {
         for key in &self.replicas {
             if let Some(client) = clients.get_mut(*key) {
@@ -111,13 +112,13 @@ impl ReplicaSink {
         }
     }
 
-    /// Hand the end over. The stream follows when they have loaded all that.
+    /// Queues the end of the snapshot. The replication stream follows once a replica has loaded it.
     ///
     /// # Errors
-    /// No replica is left, or the image is too large to be buffered.
+    /// Fails if all replicas have disconnected or the snapshot is too large to buffer.
     pub fn end(&mut self, clients: &mut Clients, rest: Vec<Piece>, now_us: u64) -> io::Result<()> {
         self.write(clients, rest)?;
-        // Zeros: there is no checksum. TCP has its own.
+        // A zero checksum disables verification. TCP has its own checksum.
         self.send(clients, &Arc::new(vec![0; CHECKSUM_BYTES]));
         match &mut self.framing {
             Framing::Mark(mark) => {
@@ -142,7 +143,7 @@ impl ReplicaSink {
         Ok(())
     }
 
-    /// Give the image up: the replicas come again.
+    /// Aborts the full sync by disconnecting the replicas, which then reconnect.
     pub fn abandon(&self, clients: &mut Clients) {
         for key in &self.replicas {
             clients.kill(*key);

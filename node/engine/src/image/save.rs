@@ -1,4 +1,4 @@
-//! Saving the keyspace to the dump file.
+//! The state and statistics of RDB saves.
 
 use std::{fmt, io};
 
@@ -6,55 +6,55 @@ use super::Purpose;
 use crate::clients::{ClientKey, Clients, SessionFlags, Waiting};
 use crate::clock::Now;
 
-/// Seconds after which an automatic save is tried again when the last one has failed.
+/// The delay before an automatic save is retried after a failure.
 const RETRY_S: i64 = 5;
 
-/// A save that is being made.
+/// The save in progress.
 #[derive(Clone, Copy, Debug)]
 struct Current {
     began: Now,
-    /// Changes that had been made to the data when it began.
+    /// The value of the change counter when the save started.
     dirty: u64,
-    /// Nobody asked for it: a full sync takes its place, and it is made afterwards.
+    /// True for an automatic save that a full sync may preempt. It is retried afterwards.
     gives_way: bool,
 }
 
-/// What there is to say about saves.
+/// The state and statistics of RDB saves.
 #[derive(Debug)]
 pub struct SaveState {
     current: Option<Current>,
-    /// One is to be made as soon as no other image is on its way.
+    /// A save should start as soon as no other snapshot is in progress.
     pub scheduled: bool,
-    /// Clients that wait for the one that is being made.
+    /// Clients that are blocked until the running save ends.
     waiting: Vec<ClientKey>,
-    /// When the last one that succeeded ended, or the node began.
+    /// The end time of the last successful save, or the node's start time.
     pub last: Now,
     last_begun: Now,
-    /// One has given way to a full sync since: the next one does not, or replicas that come again and again would keep
-    /// the data from ever being saved.
+    /// True if a full sync has preempted a save since the last successful one. The next save is not
+    /// preemptible, so that reconnecting replicas cannot starve saves.
     gave_way: bool,
     pub last_succeeded: bool,
-    /// Seconds that the last one took, whatever came of it.
+    /// The duration of the last save in seconds, whether or not it succeeded.
     pub last_duration_s: Option<i64>,
-    /// How many were begun: the number of the last one.
+    /// The number of saves attempted, which is also the sequence number of the latest one.
     pub count: u64,
-    /// The number of the last one that has succeeded or failed.
+    /// The sequence number of the last save that succeeded or failed.
     pub ended_count: u64,
-    /// Changes to the data that the last one has.
+    /// The value of the change counter that the last successful save covers.
     dirty: u64,
 }
 
-/// Why no save was begun.
+/// The reason why a save could not be started.
 #[derive(Debug)]
 pub enum SaveError {
-    /// An image is on its way.
+    /// Another snapshot is in progress.
     Busy(Purpose),
-    /// The system refused.
+    /// A system call failed.
     Io(io::Error),
 }
 
 impl SaveState {
-    /// None was made since `start`.
+    /// Creates the state of a node that started at `start` and has not saved yet.
     pub fn new(start: Now) -> Self {
         Self {
             current: None,
@@ -71,77 +71,77 @@ impl SaveState {
         }
     }
 
-    /// Whether one is being made.
+    /// Returns true if a save is in progress.
     pub fn is_running(&self) -> bool {
         self.current.is_some()
     }
 
-    /// Seconds since the one that is being made was begun.
+    /// Returns the seconds since the running save started.
     pub fn running_s(&self, now: Now) -> Option<i64> {
         self.current.map(|current| now.seconds_since(current.began))
     }
 
-    /// Whether one is being made that gives way to a full sync.
+    /// Returns true if a save is running and a full sync may preempt it.
     #[inline]
     pub fn gives_way(&self) -> bool {
         self.current.is_some_and(|current| current.gives_way)
     }
 
-    /// Unix time in seconds at which the last one that succeeded ended, or the node began.
+    /// Returns the Unix time in seconds of the last successful save, or of the node's start.
     pub fn last_s(&self) -> i64 {
         self.last.unix_ms() / 1_000
     }
 
-    /// Changes that were made since the last one.
+    /// Returns the number of changes since the last successful save.
     pub fn changes(&self, dirty: u64) -> u64 {
         dirty.saturating_sub(self.dirty)
     }
 
-    /// Note that the data is what a file has, as after loading it.
+    /// Records that the data matches the file on disk, for example after loading it.
     pub fn note_equal(&mut self, dirty: u64) {
         self.dirty = dirty;
     }
 
-    /// Let a client wait for the result of the one that is being made.
+    /// Registers a client that waits for the result of the running save.
     pub fn wait(&mut self, client: ClientKey) {
         self.waiting.push(client);
     }
 
-    /// Whether a client waits for the one that is being made.
+    /// Returns true if a client is waiting for the running save.
     pub fn is_waited_for(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    /// One is about to be tried.
+    /// Records that a save is about to be attempted.
     pub fn attempt(&mut self, now: Now) {
         self.scheduled = false;
         self.count += 1;
         self.last_begun = now;
     }
 
-    /// It has not even begun.
+    /// Records that the attempted save failed to start.
     pub fn refused(&mut self) {
         self.last_succeeded = false;
         self.ended_count = self.count;
     }
 
-    /// It has begun, when so many changes had been made to the data.
+    /// Records that a save has started, with the change counter at `dirty`.
     pub fn begin(&mut self, now: Now, dirty: u64) {
         self.current = Some(Current { began: now, dirty, gives_way: false });
     }
 
-    /// Nobody has asked for the one that is being made: it may give way, unless the last one has.
+    /// Marks the running automatic save as preemptible, unless a save was already preempted.
     pub fn may_give_way(&mut self) {
         let gives_way = !self.gave_way;
         self.current = self.current.map(|current| Current { gives_way, ..current });
     }
 
-    /// It has given way.
+    /// Records that a full sync preempted the save.
     pub fn note_way_given(&mut self) {
         self.gave_way = true;
     }
 
-    /// The one that was being made is over: answer the clients that wait for it.
+    /// Records the outcome of the running save and replies to the waiting clients.
     pub fn end(&mut self, clients: &mut Clients, succeeded: bool, now: Now) {
         let Some(current) = self.current.take() else { return };
         self.last_duration_s = Some(now.seconds_since(current.began));
@@ -155,7 +155,7 @@ impl SaveState {
         self.answer(clients, succeeded);
     }
 
-    /// Forget the one that was given up: it has neither succeeded nor failed.
+    /// Cancels the running save without counting it as a success or a failure. Waiting clients get an error.
     pub fn cancel(&mut self, clients: &mut Clients) {
         self.current = None;
         self.answer(clients, false);
@@ -180,7 +180,7 @@ impl SaveState {
         }
     }
 
-    /// Whether one that nobody waits for may be tried.
+    /// Returns true if an automatic save may start: the last save succeeded, or the retry delay has elapsed.
     pub fn may_try(&self, now: Now) -> bool {
         self.last_succeeded || now.seconds_since(self.last_begun) > RETRY_S
     }

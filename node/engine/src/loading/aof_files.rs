@@ -1,4 +1,4 @@
-//! Loading the files of the append-only file at the start, a step at a time.
+//! Loads the AOF's files incrementally at startup.
 
 use std::fmt;
 use std::fs::File;
@@ -15,10 +15,10 @@ use crate::replication::place_of;
 use crate::scripts::Libraries;
 use crate::server::Core;
 
-/// Bytes read at once.
+/// The size of each read.
 pub const READ_BYTES: usize = 256 << 10;
 
-/// A tail that was cut off.
+/// Describes an incomplete tail that was truncated during loading.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CutTail {
     pub path: PathBuf,
@@ -38,40 +38,40 @@ impl fmt::Display for CutTail {
     }
 }
 
-/// Files that are being loaded.
+/// The state of loading a sequence of AOF files.
 pub struct AofLoad {
     files: Vec<PathBuf>,
-    /// The next one to be opened.
+    /// The index of the next file to open.
     next: usize,
     open: Option<Open>,
-    /// Whether an unfinished command at the end of the last file is cut off.
+    /// Whether an incomplete command at the end of the last file may be truncated (`aof-load-truncated`).
     cut_tail: bool,
-    /// Nobody else has appended to the files.
+    /// True if no other server has appended to the files.
     is_ours: bool,
     pub loaded_bytes: u64,
     pub total_bytes: u64,
     pub keys_loaded: u64,
-    /// What was cut off, when loading is over.
+    /// The tail that was truncated, if any. Set when loading ends.
     pub cut: Option<CutTail>,
-    /// Where the data stands that has been loaded, if that is known.
+    /// The replication position of the loaded data, if known.
     place: Option<LoadedPlace>,
     buffer: Vec<u8>,
 }
 
-/// Where loaded data stands.
+/// The replication position of loaded data, and the stream tail that precedes it.
 pub(super) struct LoadedPlace {
     pub place: ReplicationInfo,
     pub tail: Option<StreamTail>,
 }
 
-/// The end of the stream that has led there, as a file has it: in pieces, with lines between them.
+/// The tail of the replication stream in a file, as byte ranges separated by annotations.
 pub(super) struct StreamTail {
     path: PathBuf,
     pieces: Vec<Range<u64>>,
 }
 
 impl StreamTail {
-    /// Its last bytes; none if they can't be read any more.
+    /// Reads at most the last `bytes_max` bytes of the tail. Returns no bytes if the file is unreadable.
     pub fn read(&self, bytes_max: u64) -> Vec<u8> {
         self.try_read(bytes_max).unwrap_or_default()
     }
@@ -94,23 +94,23 @@ impl StreamTail {
 
 struct Open {
     file: File,
-    /// Bytes read.
+    /// The number of bytes read so far.
     offset: u64,
     stage: Stage,
 }
 
 enum Stage {
-    /// Its first bytes will say what it is.
+    /// The format is not known until the first bytes have been read.
     Unknown,
     Rdb(Box<Loader>),
     Commands(Box<Replay>),
 }
 
 impl AofLoad {
-    /// Load these files in this order; `is_ours`: nobody else has appended to them.
+    /// Prepares to load `files` in order. `is_ours` means that no other server has appended to them.
     ///
     /// # Errors
-    /// One of them is not there.
+    /// Fails if a file does not exist.
     pub fn new(files: Vec<PathBuf>, cut_tail: bool, is_ours: bool) -> Result<Self, LoadError> {
         let mut total_bytes = 0;
         for path in &files {
@@ -133,12 +133,12 @@ impl AofLoad {
         })
     }
 
-    /// Where the data stands, when loading is over.
+    /// Takes the replication position after loading has finished.
     pub(super) fn take_place(&mut self) -> Option<LoadedPlace> {
         self.place.take()
     }
 
-    /// Load some 256 KiB more; false when there is no more.
+    /// Loads up to 256 KiB more. Returns false when all files are loaded.
     ///
     /// # Errors
     /// See [`LoadError`].
@@ -177,7 +177,7 @@ impl AofLoad {
             at = loader
                 .feed(bytes, &mut core.keyspace)
                 .map_err(|error| LoadError::Rdb { path: path.clone(), error })?;
-            // What follows an image in its file are commands, which may begin with a piece of their own.
+            // Commands may follow an RDB preamble, and may start exactly at the next chunk.
             if at > 0 && loader.is_finished() {
                 loader.log_skipped(path.display());
                 core.server.libraries = Libraries::of(loader.take_libraries()).0;
@@ -225,7 +225,7 @@ impl AofLoad {
         });
     }
 
-    /// Cut the tail of the file that is being loaded, if that is allowed.
+    /// Truncates the incomplete tail of the current file, if that is allowed.
     fn cut_off(&mut self, path: &Path, replay: &Replay) -> Result<(), LoadError> {
         let valid_bytes = replay.valid_bytes();
         let is_last = self.next == self.files.len();
@@ -249,7 +249,7 @@ fn read(file: &mut File, buffer: &mut [u8]) -> io::Result<usize> {
     }
 }
 
-/// How a base is read. What has expired is there until the commands behind it say that it was removed.
+/// Returns the options for loading an RDB base. Expired keys are kept until a later command deletes them.
 fn options(core: &Core) -> LoadOptions {
     LoadOptions::of(&core.server.config, i64::MIN)
 }

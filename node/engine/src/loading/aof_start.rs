@@ -1,4 +1,4 @@
-//! The append-only file of a node that starts.
+//! Loads the AOF at startup and then resumes appending to it.
 
 use std::path::Path;
 
@@ -11,20 +11,21 @@ use crate::server::aof;
 use crate::server::images::cancel;
 use crate::server::{Core, Job, LoadCause, LoadError, Progress};
 
-/// The append-only file of a node that starts: its files are to be loaded, then it goes on.
+/// The startup job that loads the AOF's files and then starts the writer thread.
 pub struct AofStart {
-    /// The node starts, and takes up the history that its data is of.
+    /// If true, the node resumes the replication history of the loaded data.
     resumes: bool,
-    /// `None` when it is over.
+    /// `None` once the job has finished.
     directory: Option<Directory>,
     load: AofLoad,
 }
 
 impl AofStart {
-    /// Look which files there are; a node that starts `resumes` where they end. A `dump` takes the place of all of them.
+    /// Opens the AOF directory. With `resumes`, replication resumes from the position at the end of the
+    /// files. If `dump` is given, that RDB file replaces all of them.
     ///
     /// # Errors
-    /// The manifest is damaged, or a file that it names is not there; or the dump can't be the base.
+    /// Fails if the manifest is corrupt or lists a missing file, or if `dump` cannot be made the base.
     pub fn open(config: &Config, resumes: bool, dump: Option<&Path>) -> Result<Self, StartError> {
         if let Some(dump) = dump {
             Directory::fresh(place(config)).adopt_dump(dump).map_err(StartError::Begin)?;
@@ -44,7 +45,7 @@ impl AofStart {
         Ok(Self { resumes, directory: Some(directory), load })
     }
 
-    /// Go on behind what was loaded.
+    /// Resumes replication and appending after the files have been loaded.
     fn finish(&mut self, core: &mut Core) -> Result<(), StartError> {
         let Some(directory) = self.directory.take() else { return Ok(()) };
         if let Some(cut) = &self.load.cut {
@@ -55,7 +56,7 @@ impl AofStart {
             core.resume(place, &tail.map(|tail| tail.read(backlog_bytes)).unwrap_or_default());
         }
         if !core.server.config.aof.on {
-            // It was loaded because it has more than the dump.
+            // The AOF is disabled. It was loaded only because it is more recent than the RDB file.
             return Ok(());
         }
         let Core { keyspace, server, .. } = core;
@@ -95,7 +96,7 @@ impl Job for AofStart {
 }
 
 impl Core {
-    /// Load the files of the append-only file, and go on with it, without anybody being served meanwhile.
+    /// Loads the AOF synchronously, without serving clients, and then resumes appending to it.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -105,10 +106,10 @@ impl Core {
         Ok(())
     }
 
-    /// Write what there is to be written, and load everything from the files again (DEBUG LOADAOF).
+    /// Flushes the AOF and reloads the keyspace from it (`DEBUG LOADAOF`).
     ///
     /// # Errors
-    /// See [`StartError`]; what was loaded before stays, and nothing is appended any more.
+    /// See [`StartError`]. The data loaded before the error remains, and appending stays off.
     pub fn reload_aof(&mut self) -> Result<(), StartError> {
         let Self { keyspace, server, .. } = self;
         aof::abandon(keyspace, server);
@@ -122,7 +123,7 @@ impl Core {
         result
     }
 
-    /// Write and sync everything, and stop to append.
+    /// Flushes and fsyncs the AOF, then stops appending.
     pub fn stop_aof(&mut self) {
         let Self { keyspace, server, .. } = self;
         server.aof.stop_task();

@@ -1,4 +1,4 @@
-//! What is loaded when a node starts: a dump, or the append-only file, whose commands are run again.
+//! Loads data at startup, either from an RDB file or by replaying the AOF.
 
 pub(crate) mod aof_files;
 mod aof_start;

@@ -1,4 +1,4 @@
-//! The job of loading an RDB file.
+//! The job that loads an RDB file incrementally.
 
 use std::fs::File;
 use std::io::Read;
@@ -10,7 +10,7 @@ use crate::resp::parse_i64;
 use crate::scripts::Libraries;
 use crate::server::{Core, Job, LoadCause, LoadError, Progress};
 
-/// Bytes read from the file at once, and bytes loaded in a step.
+/// The size of each read, and the number of bytes parsed per step.
 const READ_BYTES: usize = 1 << 20;
 const STEP_BYTES: usize = 64 << 10;
 
@@ -20,18 +20,18 @@ pub struct RdbFile {
     file: File,
     total_bytes: u64,
     loader: Loader,
-    /// What was read, and how much of it is loaded.
+    /// The read buffer. `at` is the number of its bytes that have been parsed.
     buffer: Vec<u8>,
     at: usize,
-    /// What should have been a library of functions, and is none.
+    /// The number of function libraries in the file that were invalid and were dropped.
     libraries_lost: u64,
 }
 
 impl RdbFile {
-    /// Begin to load a file.
+    /// Opens a file for loading.
     ///
     /// # Errors
-    /// It can't be opened.
+    /// Fails if the file cannot be opened.
     pub fn open(path: &Path, options: LoadOptions) -> Result<Self, LoadError> {
         let opened = File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)));
         let (total_bytes, file) =

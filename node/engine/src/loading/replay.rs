@@ -1,4 +1,4 @@
-//! Commands of an append-only file, run again.
+//! Replays the commands of an AOF.
 
 use std::io;
 use std::path::Path;
@@ -11,9 +11,10 @@ use crate::replication::NotRun;
 use crate::resp::{ArgStore, Args, Protocol, Reply, StoredArgs};
 use crate::server::Core;
 
-/// Reads commands from pieces of a file and runs them.
+/// Parses commands from chunks of a file and executes them.
 ///
-/// What stands between MULTI and EXEC runs when EXEC has come: a transaction of which a part is missing leaves no trace.
+/// Commands between `MULTI` and `EXEC` run only once `EXEC` is read, so an incomplete transaction has no
+/// effect.
 pub struct Replay {
     reader: CommandReader,
     runner: Runner,
@@ -24,23 +25,24 @@ struct Runner {
     reply: Reply,
     transaction: Option<Queued>,
     commands: u64,
-    /// What could not be run, and where it begins, or its transaction.
+    /// The command that was rejected, with its file offset or that of its transaction.
     not_run: Option<(u64, NotRun)>,
 }
 
-/// A transaction whose EXEC has not come.
+/// A transaction whose `EXEC` has not been read yet.
 #[derive(Default)]
 struct Queued {
-    /// Where its MULTI begins.
+    /// The file offset of its `MULTI`.
     offset: u64,
     store: ArgStore,
     commands: Vec<StoredArgs>,
 }
 
 impl Replay {
-    /// Begin with the byte at `offset` of the file.
+    /// Creates a replay that starts at file offset `offset`.
     pub fn new(core: &mut Core, offset: u64) -> Self {
-        // What had expired when a command ran says its own DEL; without it the key was there.
+        // Expirations are logged as explicit deletions. Until one is read, the key existed when the command
+        // ran.
         core.keyspace.expiry_mode = ExpiryMode::Ignore;
         let key = ClientKey { index: u32::MAX, stamp: 0 };
         let session = Session::new(0, key, -1, String::new(), String::new(), core.server.now);
@@ -49,44 +51,47 @@ impl Replay {
         Self { reader: CommandReader::new(offset), runner }
     }
 
-    /// Run what is whole now that these bytes have come.
+    /// Consumes the next chunk and executes the commands that are now complete.
     ///
     /// # Errors
-    /// [`ReplayError`] at what is no command, or can't be [run](Self::take_not_run); everything before it was run.
+    /// Returns [`ReplayError`] at the first malformed or [rejected](Self::take_not_run) command. All earlier
+    /// commands have been executed.
     pub fn feed(&mut self, core: &mut Core, bytes: &[u8]) -> Result<(), ReplayError> {
         let runner = &mut self.runner;
         self.reader.feed(bytes, &mut |offset, args| runner.take(core, offset, args))
     }
 
-    /// Where the last whole command ends, or the unfinished transaction begins: what is behind it has no effect.
+    /// Returns the end of the last complete command, or the start of the unfinished transaction. Later bytes
+    /// have had no effect.
     pub fn valid_bytes(&self) -> u64 {
         self.runner.transaction.as_ref().map_or(self.reader.offset(), |queued| queued.offset)
     }
 
-    /// Whether a part of a command, or of a transaction, has come.
+    /// Returns true if a command or transaction has been read only in part.
     pub fn is_halfway(&self) -> bool {
         self.runner.transaction.is_some() || self.reader.is_halfway()
     }
 
-    /// Whether what could not be read is a command that was not written to its end, as far as the file shows.
+    /// After a parse error, returns true if the rest of the file looks like a torn write rather than
+    /// corruption.
     ///
     /// # Errors
-    /// The file can't be read.
+    /// Fails if the file cannot be read.
     pub fn is_cut_off(&self, path: &Path) -> io::Result<bool> {
         self.reader.is_cut_off(path)
     }
 
-    /// What is known of where the data stands.
+    /// Returns the tracker of the replication position.
     pub(super) fn position(&self) -> &Position {
         self.reader.position()
     }
 
-    /// The database that is selected now.
+    /// Returns the currently selected database.
     pub(super) fn db(&self) -> usize {
         self.runner.session.db
     }
 
-    /// The command that could not be run, if it was one, and where it begins, or its transaction.
+    /// Takes the command that was rejected, if any, with its file offset or that of its transaction.
     pub fn take_not_run(&mut self) -> Option<(u64, NotRun)> {
         self.runner.not_run.take()
     }
@@ -117,7 +122,7 @@ impl Runner {
     }
 
     fn apply(&mut self, core: &mut Core, offset: u64, args: Args<'_>) -> Result<(), String> {
-        // A replica's file has its primary's stream, with what the two have to say to each other.
+        // A replica's AOF is its primary's stream, which includes replication control commands.
         if [&b"REPLCONF"[..], b"PING"].iter().any(|word| args.get(0).eq_ignore_ascii_case(word)) {
             return Ok(());
         }
@@ -232,7 +237,7 @@ mod tests {
         let bytes = file(&["SET a 5 PXAT 1000", "INCR a", "SET b 5 PXAT 1000", "APPEND b x", "UNLINK b"]);
         let (mut node, _) = replayed(&[&bytes]);
         node.core.keyspace.expiry_mode = ExpiryMode::Remove;
-        // Not a new key without an expiry.
+        // `INCR` must not have recreated the key without an expiry.
         node.expect(&[("GET a", "$-1\r\n"), ("DBSIZE", ":0\r\n")]);
     }
 

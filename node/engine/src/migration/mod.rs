@@ -1,7 +1,8 @@
-//! MIGRATE: keys on their way to another server.
+//! `MIGRATE`: transfers individual keys to another server.
 //!
-//! A thread talks to the other server while this node serves its clients. Until it is done, commands that would change one
-//! of the keys wait, so that what is removed here is what has arrived there; all others are run.
+//! A background thread runs each transfer while this node keeps serving clients. Commands that would modify
+//! one of the keys wait until the transfer ends, so the value deleted here is the value that arrived there.
+//! All other commands run normally.
 
 mod transfer;
 
@@ -16,37 +17,37 @@ use crate::segmented::KeyTable;
 
 pub use transfer::{Outcome, Transfer};
 
-/// Conversations at the same time: each has a thread, and what it sends in memory.
+/// Maximum number of concurrent transfers. Each uses a thread and holds its payload in memory.
 pub const MIGRATIONS_MAX: usize = 32;
 
-/// The keys of one command.
+/// The state of one `MIGRATE` command.
 #[derive(Debug)]
 pub struct Migration {
     id: u64,
     client: ClientKey,
-    /// They are removed if they have not changed; none if they are copied.
+    /// The keys to delete afterwards if they are unchanged. Empty for `COPY`.
     pub keys: Vec<Watch>,
     outcome: Option<Outcome>,
 }
 
-/// All that are under way.
+/// All `MIGRATE` commands in progress.
 #[derive(Debug)]
 pub struct Migrations {
     waker: Option<Arc<Waker>>,
     last_id: u64,
     list: Vec<Migration>,
-    /// A slot is on its way to another node as a whole, and a part of it is out.
+    /// True while a slot migration has sent only part of a slot.
     is_slot_half_out: bool,
-    /// Commands that write have to ask for their keys: the one thing that each of them looks at.
+    /// True if write commands must check their keys. Cached so that the common path tests a single flag.
     may_hold: bool,
-    /// Keys that may not be changed now, and by how many migrations each is held.
+    /// The keys that must not be modified, with the number of migrations that hold each.
     held: KeyTable<usize>,
     reports: Receiver<(u64, Outcome)>,
     reporter: Sender<(u64, Outcome)>,
 }
 
 impl Migrations {
-    /// None; `waker` is woken when one is done.
+    /// Creates an empty set. `waker` is signalled when a transfer ends.
     pub fn new(waker: Option<Arc<Waker>>) -> Self {
         let (reporter, reports) = channel();
         Self {
@@ -61,24 +62,24 @@ impl Migrations {
         }
     }
 
-    /// Whether there is any.
+    /// Returns true if any `MIGRATE` is in progress.
     #[inline]
     pub fn are_any(&self) -> bool {
         !self.list.is_empty()
     }
 
-    /// Whether a command that writes may have to wait for one of its keys, or have it sent first.
+    /// Returns true if a write command may have to wait for one of its keys, or send the key first.
     #[inline]
     pub fn may_hold(&self) -> bool {
         self.may_hold
     }
 
-    /// Whether a part of a slot is out that is on its way to another node as a whole.
+    /// Returns true while a slot migration has sent only part of a slot.
     pub fn is_slot_half_out(&self) -> bool {
         self.is_slot_half_out
     }
 
-    /// Say whether that is so.
+    /// Sets whether a slot migration has sent only part of a slot.
     pub fn set_slot_half_out(&mut self, is_so: bool) {
         self.is_slot_half_out = is_so;
         self.update_may_hold();
@@ -88,20 +89,21 @@ impl Migrations {
         self.may_hold = self.is_slot_half_out || !self.list.is_empty();
     }
 
-    /// Whether there can't be another one now.
+    /// Returns true if the limit on concurrent transfers is reached.
     pub fn are_full(&self) -> bool {
         self.list.len() >= MIGRATIONS_MAX
     }
 
-    /// Send keys for a client, and remember those that are to be removed; a number for [`Migrations::take_done`].
+    /// Starts a transfer for `client` and holds `keys`, which are to be deleted afterwards. Returns an ID for
+    /// [`Migrations::take_done`].
     ///
     /// # Errors
-    /// The system refused a thread.
+    /// Fails if the thread cannot be spawned.
     pub fn begin(&mut self, client: ClientKey, keys: Vec<Watch>, transfer: Transfer) -> io::Result<u64> {
         self.last_id += 1;
         let (id, reporter, waker) = (self.last_id, self.reporter.clone(), self.waker.clone());
         std::thread::Builder::new().name("pycluster-migrate".to_owned()).spawn(move || {
-            // The node may have been closed meanwhile.
+            // The node may have shut down in the meantime.
             if reporter.send((id, transfer.run())).is_ok()
                 && let Some(waker) = waker
             {
@@ -116,12 +118,13 @@ impl Migrations {
         Ok(id)
     }
 
-    /// Whether a key may not be changed now.
+    /// Returns true if a migration holds the key, so it must not be modified.
     pub fn holds(&self, db: usize, key: &HashedKey<'_>) -> bool {
         self.held.get(db, key).is_some()
     }
 
-    /// Whose conversations have ended since the last time.
+    /// Collects the transfers that have ended since the last call, releases their keys, and returns their
+    /// clients.
     pub fn take_reports(&mut self) -> Vec<ClientKey> {
         let mut clients = Vec::new();
         for (id, outcome) in self.reports.try_iter() {
@@ -143,7 +146,7 @@ impl Migrations {
         clients
     }
 
-    /// Forget a migration that is done, and say what came of it; `None` while it is under way.
+    /// Removes a finished migration and returns its keys and outcome. Returns `None` while it is in progress.
     pub fn take_done(&mut self, id: u64) -> Option<(Vec<Watch>, Outcome)> {
         let is_done = |migration: &Migration| migration.id == id && migration.outcome.is_some();
         let migration = self.list.swap_remove(self.list.iter().position(is_done)?);
@@ -151,7 +154,7 @@ impl Migrations {
         Some((migration.keys, migration.outcome?))
     }
 
-    /// Forget those that are done and that nobody has asked for; the keys that they were about.
+    /// Removes the finished migrations whose outcome no client has collected, and returns their keys.
     pub fn take_abandoned(&mut self) -> Vec<Watch> {
         let done = self.list.extract_if(.., |migration| migration.outcome.is_some());
         let keys = done.flat_map(|migration| migration.keys).collect();

@@ -1,4 +1,4 @@
-//! The conversation with the server that keys are brought to: one connection, on a thread of its own.
+//! The network side of `MIGRATE`: one blocking connection to the target server, on its own thread.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -9,34 +9,34 @@ use rustls::{ClientConnection, StreamOwned};
 
 use crate::tls::LinkSecurity;
 
-/// Bytes of a reply's line; what the other side says beyond that is no reply to what it was sent.
+/// Maximum length of a reply line. No valid reply to these commands is longer.
 const LINE_BYTES_MAX: u64 = 64 << 10;
 
-/// What is to be said.
+/// The target address and the commands to send.
 #[derive(Debug)]
 pub struct Transfer {
     pub host: String,
     pub port: u16,
-    /// How long the other side may stay silent.
+    /// The timeout for connecting and for each read or write.
     pub patience: Duration,
-    /// Commands that come before the keys, and the keys' own: each is answered with one line.
+    /// The preamble commands, followed by one command per key. Each gets a one-line reply.
     pub request: Vec<u8>,
     pub preamble_count: usize,
     pub key_count: usize,
     pub security: LinkSecurity,
 }
 
-/// What came of it.
+/// The result of a transfer.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// For each key that was answered for, whether the other server has it.
+    /// For each key that got a reply, whether the target stored it.
     pub stored: Vec<bool>,
-    /// The first that went wrong, as the client is to hear it.
+    /// The first error, formatted as the reply for the client.
     pub error: Option<String>,
 }
 
 impl Transfer {
-    /// Bring the keys over.
+    /// Sends the keys and waits for the replies.
     pub fn run(self) -> Outcome {
         let mut outcome = Outcome::default();
         if let Err(error) = self.converse(&mut outcome) {
@@ -62,7 +62,8 @@ impl Transfer {
                     .get_or_insert_with(|| format!("ERR Target instance replied with error: {text}"));
             }
             if index >= self.preamble_count {
-                // In another database, or for another user, it would not be what was asked for.
+                // Keys count only if the preamble succeeded. Otherwise they went to the wrong database or
+                // user.
                 outcome.stored.push(accepted);
             } else if !accepted {
                 return Ok(());
@@ -105,7 +106,7 @@ mod tests {
 
     use super::*;
 
-    /// Bring two keys to a server that has selected the database and says this about the keys.
+    /// Transfers two keys to a mock server that sends `replies`: one for the preamble and one per key.
     fn outcome(replies: &'static [u8]) -> Outcome {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();

@@ -2,10 +2,10 @@
 
 use crc::{CRC_64_REDIS, Crc, Digest, Table};
 
-/// Sixteen tables take 32 KiB and let a step take in sixteen bytes: about 2 GB/s instead of 0.4.
+/// Slice-by-16: the tables take 32 KiB and process 16 bytes per step, about 2 GB/s instead of 0.4 GB/s.
 static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
-/// A checksum of what has been fed in so far.
+/// An incremental CRC-64 computation.
 #[derive(Clone)]
 pub struct Crc64(Digest<'static, u64, Table<16>>);
 
@@ -16,22 +16,22 @@ impl Default for Crc64 {
 }
 
 impl Crc64 {
-    /// The checksum of nothing.
+    /// Creates an empty checksum.
     pub fn new() -> Self {
         Self(CRC.digest())
     }
 
-    /// Feed bytes in, in pieces of any size.
+    /// Adds `bytes`, which may be a chunk of any size.
     pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    /// The checksum of all bytes so far.
+    /// Returns the checksum of all bytes so far.
     pub fn value(&self) -> u64 {
         self.0.clone().finalize()
     }
 
-    /// The checksum of some bytes.
+    /// Returns the checksum of `bytes`.
     pub fn of(bytes: &[u8]) -> u64 {
         CRC.checksum(bytes)
     }
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Bit by bit, as the polynomial says.
+    /// A bitwise reference implementation.
     fn slowly(bytes: &[u8]) -> u64 {
         let polynomial = 0xad93_d235_94c9_35a9_u64.reverse_bits();
         bytes.iter().fold(0, |crc, byte| {

@@ -1,7 +1,8 @@
-//! The encoder: collects what is to be written, so that the thread that has the data does no more than copy it.
+//! The RDB encoder. It only collects output, so that the data thread does no more work than copying.
 //!
-//! What it collects are pieces. A piece of bytes says where strings lie in it that may be compressed; long strings are
-//! shared instead of copied. A [`Finisher`](super::Finisher), on another thread, makes a file's bytes of them.
+//! The output is a list of [`Piece`]s. A chunk of bytes records the positions of its compressible strings,
+//! and long strings are shared instead of copied. A [`Finisher`](super::Finisher) on another thread turns the
+//! pieces into the final bytes.
 
 use std::sync::Arc;
 
@@ -12,31 +13,32 @@ use crate::collections::listpack::{Appender, Listpack};
 use crate::keyspace::EMBEDDED_VALUE_BYTES_MAX;
 use crate::resp::parse_i64;
 
-/// A piece of bytes is closed when it has reached this.
+/// A chunk is closed once it reaches this size.
 const CHUNK_BYTES: usize = 128 << 10;
 
-/// Strings longer than this may be compressed.
+/// Only strings longer than this are candidates for compression.
 const INCOMPRESSIBLE_BYTES_MAX: usize = 20;
 
-/// Longer strings are not the text of an integer of 32 bits.
+/// A longer string cannot be the decimal form of a 32-bit integer.
 const INTEGER_TEXT_BYTES_MAX: usize = 11;
 
-/// Strings above this are shared, not copied; those that are shorter have no allocation of their own.
+/// Longer strings are shared instead of copied. Shorter ones are embedded in their entry and cannot be
+/// shared.
 const COPIED_BYTES_MAX: usize = EMBEDDED_VALUE_BYTES_MAX;
 
-/// Which readers are to understand what is written.
+/// The RDB version to write, which determines the servers that can read it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// All from Redis 7.0 on, and all Valkeys. Fields of hashes lose their expiry.
+    /// Readable by Redis 7.0 and later, and by every Valkey. Hash field expiries are dropped.
     Redis10,
-    /// Redis from 7.4 on, and pycluster.
+    /// Readable by Redis 7.4 and later, and by pycluster.
     Redis12,
-    /// Valkey from version 9 on, and pycluster.
+    /// Readable by Valkey 9 and later, and by pycluster.
     Valkey80,
 }
 
 impl Format {
-    /// The version that a payload of DUMP has.
+    /// Returns the RDB version number for the footer of a `DUMP` payload.
     pub fn version(self) -> u16 {
         match self {
             Self::Redis10 => VERSION,
@@ -45,28 +47,29 @@ impl Format {
         }
     }
 
-    /// Whether readers know version 11's types, those of Redis 7.2.
+    /// Returns true if readers support the types of RDB version 11 (Redis 7.2).
     pub(super) fn has_version_11(self) -> bool {
         self != Self::Redis10
     }
 }
 
-/// Some of what was written.
+/// A piece of encoder output.
 #[derive(Clone, Debug)]
 pub enum Piece {
     Bytes(Chunk),
-    /// A string: its length is to be written in front, as [`Piece::length_bytes`] has it.
+    /// A shared string. It must be preceded by its length, as encoded by [`Piece::length_bytes`].
     Shared(Arc<Vec<u8>>),
 }
 
-/// Bytes, and the strings in them that may be compressed, in order.
+/// Encoded bytes, with the positions of their compressible strings in ascending order.
 #[derive(Clone, Debug, Default)]
 pub struct Chunk {
     pub bytes: Vec<u8>,
     pub strings: Vec<StringSpan>,
 }
 
-/// Where a string is in its chunk: at `start` its length, and behind that its bytes.
+/// The position of a string in its chunk. `start` is the offset of the length prefix, which the string's
+/// bytes follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StringSpan {
     pub start: u32,
@@ -74,12 +77,12 @@ pub struct StringSpan {
 }
 
 impl Piece {
-    /// What goes in front of a shared string if it is not compressed.
+    /// Returns the length prefix for an uncompressed shared string.
     pub fn length_bytes(string: &[u8]) -> LengthBytes {
         LengthBytes::new(string.len() as u64)
     }
 
-    /// Bytes that the piece takes if nothing is compressed, lengths of shared strings apart.
+    /// Returns the uncompressed size in bytes, excluding the length prefix of a shared string.
     pub fn len(&self) -> usize {
         match self {
             Self::Bytes(chunk) => chunk.bytes.len(),
@@ -87,7 +90,8 @@ impl Piece {
         }
     }
 
-    /// Bytes of memory that are in use for it, room behind its end included. A shared string may be a key's as well.
+    /// Returns the memory used by the piece, including spare capacity. A shared string is counted even if a
+    /// key also holds it.
     pub fn allocated_bytes(&self) -> usize {
         match self {
             Self::Bytes(Chunk { bytes, strings }) => {
@@ -97,73 +101,71 @@ impl Piece {
         }
     }
 
-    /// Whether there is nothing in it.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// Collects pieces.
+/// Encodes RDB primitives into a list of pieces.
 pub struct Encoder {
     format: Format,
     pieces: Vec<Piece>,
-    /// Bytes in `pieces`.
+    /// The total size of `pieces`.
     pieces_bytes: usize,
     chunk: Chunk,
-    /// For the listpacks that are made on the way.
+    /// A scratch buffer for building listpacks.
     buffer: Vec<u8>,
 }
 
 impl Encoder {
-    /// An encoder that has nothing yet.
+    /// Creates an empty encoder.
     pub fn new(format: Format) -> Self {
         Self { format, pieces: Vec::new(), pieces_bytes: 0, chunk: Chunk::default(), buffer: Vec::new() }
     }
 
-    /// For whom it writes.
     pub fn format(&self) -> Format {
         self.format
     }
 
-    /// Bytes that were written and not taken.
+    /// Returns the number of bytes written since the last [`Self::take_pieces`].
     #[inline]
     pub fn bytes_pending(&self) -> usize {
         self.pieces_bytes + self.chunk.bytes.len()
     }
 
-    /// All that was written since it was last taken.
+    /// Takes all output written since the previous call.
     pub fn take_pieces(&mut self) -> Vec<Piece> {
         self.close_chunk();
         self.pieces_bytes = 0;
         std::mem::take(&mut self.pieces)
     }
 
-    /// Write bytes as they are.
+    /// Writes raw bytes.
     #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
         self.chunk.bytes.extend_from_slice(bytes);
         self.close_full_chunk();
     }
 
-    /// Write one byte.
+    /// Writes one byte.
     #[inline]
     pub fn byte(&mut self, byte: u8) {
         self.chunk.bytes.push(byte);
     }
 
-    /// Write a length.
+    /// Writes a number in the RDB length encoding.
     #[inline]
     pub fn length(&mut self, length: u64) {
         self.chunk.bytes.extend_from_slice(LengthBytes::new(length).as_bytes());
     }
 
-    /// Write eight bytes of a number, for instance a Unix time in milliseconds.
+    /// Writes a little-endian 64-bit integer, such as a Unix time in milliseconds.
     #[inline]
     pub fn i64(&mut self, value: i64) {
         self.chunk.bytes.extend_from_slice(&value.to_le_bytes());
     }
 
-    /// Write a string, as an integer if it is the text of one.
+    /// Writes a string, using the integer encoding if possible.
     #[inline]
     pub fn string(&mut self, string: &[u8]) {
         if string.len() <= INTEGER_TEXT_BYTES_MAX
@@ -180,7 +182,7 @@ impl Encoder {
         self.raw(string);
     }
 
-    /// Write an integer as a string.
+    /// Writes an integer as an RDB string.
     pub fn integer(&mut self, value: i64) {
         if !self.short_integer(value) {
             let mut digits = itoa::Buffer::new();
@@ -190,7 +192,7 @@ impl Encoder {
         }
     }
 
-    /// Write an integer of up to four bytes; false if it has more.
+    /// Writes an integer in the 1-, 2- or 4-byte string encoding. Returns false if it does not fit.
     fn short_integer(&mut self, value: i64) -> bool {
         let bytes = &mut self.chunk.bytes;
         if let Ok(value) = i8::try_from(value) {
@@ -207,7 +209,7 @@ impl Encoder {
         true
     }
 
-    /// Write a long string without copying it.
+    /// Writes a string, sharing it instead of copying it if it is long.
     pub fn shared(&mut self, string: &Arc<Vec<u8>>) {
         if string.len() <= COPIED_BYTES_MAX {
             return self.string(string);
@@ -217,7 +219,7 @@ impl Encoder {
         self.pieces.push(Piece::Shared(Arc::clone(string)));
     }
 
-    /// Write a listpack, as a string, of the elements that `append` puts there.
+    /// Builds a listpack with `append` and writes it as a string.
     pub fn listpack(&mut self, append: impl FnOnce(&mut Appender<'_>)) {
         let mut pack = Listpack::in_buffer(std::mem::take(&mut self.buffer));
         pack.append(append);
@@ -239,7 +241,8 @@ impl Encoder {
         if self.chunk.bytes.is_empty() {
             return;
         }
-        // The next one is likely to become as long. One byte too few for the last string would move and double it.
+        // The next chunk is likely to be as large. Leave space for the string that overflows it, to avoid a
+        // reallocation that doubles the capacity.
         let Chunk { bytes, strings } = &self.chunk;
         let room = if bytes.len() < CHUNK_BYTES { bytes.len() } else { CHUNK_BYTES + COPIED_BYTES_MAX };
         let next = Chunk { bytes: Vec::with_capacity(room), strings: Vec::with_capacity(strings.len()) };

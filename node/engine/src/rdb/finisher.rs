@@ -1,5 +1,5 @@
-//! The finisher: makes a file's bytes of an encoder's pieces. Compression and checksum take most of the time that
-//! writing a file takes; they are done here, on a thread that does not serve clients.
+//! Turns an encoder's pieces into the final RDB bytes. Compression and checksumming dominate the cost of
+//! writing a file, so they are done here, off the data thread.
 
 use std::io::{self, Write};
 
@@ -8,21 +8,21 @@ use super::encoder::{Chunk, Piece};
 use super::lzf::Compressor;
 use super::opcode::{LengthBytes, STRING_LZF};
 
-/// A compressed string is to be at least so many bytes shorter.
+/// A string is stored compressed only if that saves at least this many bytes.
 const SAVED_BYTES_MIN: usize = 4;
 
-/// Turns pieces into the bytes of one file or payload.
+/// Compresses and checksums the pieces of one file or payload.
 pub struct Finisher {
-    /// `None`: strings are left as they are.
+    /// `None` if compression is disabled.
     compressor: Option<Compressor>,
-    /// `None`: there is to be no checksum.
+    /// `None` if the checksum is disabled.
     checksum: Option<Crc64>,
     buffer: Vec<u8>,
     compressed: Vec<u8>,
 }
 
 impl Finisher {
-    /// A finisher that compresses or not (`rdbcompression`), and checks or not (`rdbchecksum`).
+    /// Creates a finisher. The flags correspond to `rdbcompression` and `rdbchecksum`.
     pub fn new(compress: bool, check: bool) -> Self {
         Self {
             compressor: compress.then(Compressor::new),
@@ -32,10 +32,10 @@ impl Finisher {
         }
     }
 
-    /// Write a piece.
+    /// Writes a piece to `out`, compressing its strings if enabled.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Returns any error from `out`.
     pub fn finish(&mut self, piece: &Piece, out: &mut impl Write) -> io::Result<()> {
         if self.compressor.is_none() {
             return match piece {
@@ -57,10 +57,10 @@ impl Finisher {
         written
     }
 
-    /// Write bytes that no encoder has seen, such as the end of a payload of DUMP.
+    /// Writes raw bytes to `out` and adds them to the checksum.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Returns any error from `out`.
     pub fn write(&mut self, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
         if let Some(checksum) = &mut self.checksum {
             checksum.update(bytes);
@@ -68,12 +68,12 @@ impl Finisher {
         out.write_all(bytes)
     }
 
-    /// What the file is to end with: the checksum of all that was written, or zero.
+    /// Returns the file's trailer: the checksum of all bytes written, or zero if disabled.
     pub fn checksum_bytes(&self) -> [u8; 8] {
         self.checksum.as_ref().map_or(0, Crc64::value).to_le_bytes()
     }
 
-    /// Begin another payload.
+    /// Resets the checksum for the next payload.
     pub fn restart(&mut self) {
         self.checksum = self.checksum.take().map(|_| Crc64::new());
     }
@@ -92,7 +92,7 @@ impl Finisher {
         out.extend_from_slice(&chunk.bytes[at..]);
     }
 
-    /// Append a string with its length in front, compressed if that makes it shorter.
+    /// Appends a length-prefixed string, compressed if that makes it shorter.
     fn compress_string(&mut self, string: &[u8], out: &mut Vec<u8>) {
         self.compressed.clear();
         let bytes_max = string.len().saturating_sub(SAVED_BYTES_MIN);

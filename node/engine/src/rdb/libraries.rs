@@ -1,18 +1,19 @@
-//! The payload of FUNCTION DUMP: libraries as in an image, a version and a checksum.
+//! The `FUNCTION DUMP` payload: function library records in RDB format, followed by a version and a checksum.
 
 use super::payload::seal;
 use super::read::{PayloadError, check_footer, read_libraries};
 use super::write::write_library;
 use super::{Encoder, Format};
 
-/// All libraries as one payload.
+/// Serializes all libraries into one payload.
 pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>, compress: bool) -> Vec<u8> {
     let mut encoder = Encoder::new(Format::Redis10);
     codes.for_each(|code| write_library(code, &mut encoder));
     seal(encoder, Format::Redis10, compress)
 }
 
-/// The code of the libraries in such a payload; `later_versions`: also in one of a version that is not known.
+/// Returns the source code of the libraries in a payload. With `later_versions`, unknown newer RDB versions
+/// are accepted.
 ///
 /// # Errors
 /// See [`PayloadError`].

@@ -1,4 +1,4 @@
-//! LZ4 frames, unpacked as their bytes come. Valkey 9.2 packs whole images so, where the setting is
+//! A streaming LZ4 frame decoder. Valkey 9.2 compresses the entire RDB file this way under
 //! `rdbcompression lz4`.
 
 use std::hash::Hasher;
@@ -7,15 +7,15 @@ use lz4_flex::block::decompress_into_with_dict;
 use twox_hash::XxHash32;
 
 const MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
-/// The magic, the flags, and the byte with the blocks' size.
+/// The fixed part of the frame header: the magic number, the flags and the block size byte.
 const HEAD_BYTES: usize = 6;
-/// How far back a block may refer to those before it.
+/// The maximum distance of a back-reference into earlier blocks.
 const WINDOW_BYTES: usize = 64 << 10;
-/// In a block's size: it is not packed.
+/// The bit in a block's size field that marks the block as uncompressed.
 const IS_PLAIN: u32 = 1 << 31;
 const CHECKSUM_BYTES: usize = 4;
 
-/// Flags of a frame.
+/// The bits of the frame's flags byte.
 const VERSION_MASK: u8 = 0b1100_0000;
 const VERSION: u8 = 0b0100_0000;
 const BLOCKS_ARE_ALONE: u8 = 0b0010_0000;
@@ -25,15 +25,15 @@ const HAS_CHECKSUM: u8 = 0b0000_0100;
 const RESERVED: u8 = 0b0000_0010;
 const HAS_DICTIONARY: u8 = 0b0000_0001;
 
-/// A frame that breaks its rules; which.
+/// The error for an invalid frame, with a description.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CorruptFrame(pub &'static str);
 
-/// What comes next, each of a length that is known.
+/// The next part of the frame. The length of each part is known in advance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     Head,
-    /// The size of the content, if it is told, and the header's checksum.
+    /// The optional content size and the header checksum.
     HeadRest,
     BlockSize,
     Block {
@@ -44,16 +44,16 @@ enum Part {
     Done,
 }
 
-/// Unpacks one frame.
+/// Decompresses one frame.
 #[derive(Debug)]
 pub struct FrameReader {
     part: Part,
-    /// The part's bytes that have come.
+    /// The bytes of the current part received so far.
     pending: Vec<u8>,
     flags: u8,
     head: [u8; 2],
     block_bytes_max: usize,
-    /// Room for a block, behind the end of what came before it.
+    /// The window of earlier output, followed by the latest decompressed block.
     unpacked: Vec<u8>,
     window_bytes: usize,
     checksum: XxHash32,
@@ -75,25 +75,26 @@ impl Default for FrameReader {
 }
 
 impl FrameReader {
-    /// Whether the frame has ended.
+    /// Returns true if the frame has ended.
     pub fn is_done(&self) -> bool {
         self.part == Part::Done
     }
 
-    /// Whether the content's checksum was there, and right.
+    /// Returns true if the frame had a content checksum and it was verified.
     pub fn has_checksum(&self) -> bool {
         self.is_done() && self.flags & HAS_CHECKSUM != 0
     }
 
-    /// Bytes that were taken of a part that is not complete.
+    /// Returns the number of buffered bytes of an incomplete part.
     pub fn pending_bytes(&self) -> usize {
         self.pending.len()
     }
 
-    /// Take bytes up to the end of the next part; returns how many, and what is unpacked now.
+    /// Consumes input up to the end of the current part. Returns the number of bytes consumed and any newly
+    /// decompressed data.
     ///
     /// # Errors
-    /// The frame is damaged.
+    /// Fails if the frame is corrupt.
     pub fn take(&mut self, input: &[u8]) -> Result<(usize, &[u8]), CorruptFrame> {
         let missing = self.part_bytes() - self.pending.len();
         let taken = missing.min(input.len());
@@ -122,7 +123,7 @@ impl FrameReader {
         if self.flags & BLOCKS_HAVE_CHECKSUMS != 0 { CHECKSUM_BYTES } else { 0 }
     }
 
-    /// Read a part that is complete; whether it was a block.
+    /// Processes a complete part. Returns true if it was a data block.
     fn end_part(&mut self, part: &[u8]) -> Result<bool, CorruptFrame> {
         self.part = match self.part {
             Part::Head => {
@@ -187,7 +188,7 @@ impl FrameReader {
         Ok(())
     }
 
-    /// Unpack a block behind the window.
+    /// Decompresses a block and appends it to the window.
     fn unpack(&mut self, block: &[u8], is_plain: bool) -> Result<(), CorruptFrame> {
         let kept = if self.flags & BLOCKS_ARE_ALONE != 0 { 0 } else { WINDOW_BYTES.min(self.unpacked.len()) };
         self.unpacked.drain(..self.unpacked.len() - kept);

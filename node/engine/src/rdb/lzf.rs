@@ -1,36 +1,37 @@
-//! LZF: the compression of strings in RDB files.
+//! LZF, the compression used for strings in RDB files.
 //!
-//! Compressed bytes are a sequence of runs. A control byte below 32 says that one more than it bytes follow as they
-//! are. Another has in its upper three bits the length, less two, of what is repeated, seven meaning that the next byte
-//! is to be added; and in its lower five bits, with the byte behind all that, how far back it begins, less one.
+//! Compressed data is a sequence of literal runs and back-references. A control byte `n` below 32 is followed
+//! by `n + 1` literal bytes. Any other control byte starts a back-reference. Its upper three bits hold the
+//! match length minus two, where 7 means that the next byte is added to the length. Its lower five bits,
+//! together with one final byte, hold the distance minus one.
 
-/// The longest run of bytes as they are.
+/// Maximum length of a literal run.
 const LITERALS_MAX: usize = 32;
-/// The shortest and the longest repetition, and the farthest away.
+/// The minimum and maximum match length, and the maximum match distance.
 const MATCH_MIN: usize = 3;
 const MATCH_MAX: usize = 2 + 7 + 255;
 const DISTANCE_MAX: usize = 1 << 13;
-/// After so many bytes without a repetition, as a power of two, every second place is looked at, and so on.
+/// The search step grows by one after every `1 << SKIP_SHIFT` bytes without a match.
 const SKIP_SHIFT: u32 = 6;
-/// In the upper bits of a control byte: the length is seven and what the next byte says.
+/// A length field of 7 in a control byte: the next byte is added to the length.
 const LONG_MATCH: u8 = 7 << 5;
 
-/// Places that are remembered, by the hash of the three bytes there.
+/// The log2 of the size of the hash table, which maps 3-byte sequences to positions.
 const PLACES_BITS: u32 = 14;
 
-/// Strings that compress to at most so many times fewer bytes.
+/// The maximum compression ratio that the format can achieve.
 pub const RATIO_MAX: usize = MATCH_MAX / 3;
 
-/// Compressed bytes that make no sense, or make more or fewer bytes than was said.
+/// The compressed data is invalid or does not decompress to the declared length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CorruptLzf;
 
-/// Compresses strings one after the other.
+/// An LZF compressor that reuses its hash table across strings.
 pub struct Compressor {
-    /// Where three bytes with a hash were last seen, as the sum of the place and what `base` was then. Empty until
-    /// something is to be compressed: payloads of DUMP are often too short for that.
+    /// The last position of each 3-byte hash, offset by the `base` of its string. Allocated lazily, because
+    /// `DUMP` payloads are often too short to compress.
     places: Box<[u32]>,
-    /// Places below this are of strings before.
+    /// Table entries below this value belong to earlier strings.
     base: u32,
 }
 
@@ -45,7 +46,8 @@ impl Compressor {
         Self { places: Box::default(), base: 1 }
     }
 
-    /// Append the compressed `input` to `out`; false, with `out` as it was, if that takes more than `bytes_max` bytes.
+    /// Appends the compressed `input` to `out`. Returns false, leaving `out` unchanged, if the result would
+    /// exceed `bytes_max` bytes.
     pub fn compress(&mut self, input: &[u8], bytes_max: usize, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         let Some(base) = self.begin(input.len()) else { return false };
@@ -55,9 +57,9 @@ impl Compressor {
             let seen = self.exchange(input, at, base);
             let length = seen.map_or(0, |seen| common_bytes(input, seen, at));
             if length < MATCH_MIN {
-                // The longer nothing repeats, the wider apart are the places that are looked at.
+                // Skip ahead faster the longer no match has been found.
                 at += 1 + ((at - literals_from) >> SKIP_SHIFT);
-                // What does not get shorter for long is not worth going on with.
+                // Give up as soon as the output cannot fit.
                 if out.len() - start + (at - literals_from) > bytes_max {
                     break;
                 }
@@ -65,7 +67,7 @@ impl Compressor {
             }
             push_literals(out, &input[literals_from..at]);
             push_match(out, length, at - seen.unwrap_or_default());
-            // The last places in the repetition are likely starts of the next one.
+            // Index the last positions of the match, because the next match is likely to start there.
             for place in (at + length).saturating_sub(MATCH_MIN - 1)..at + length {
                 if place + MATCH_MIN <= input.len() {
                     self.exchange(input, place, base);
@@ -85,8 +87,8 @@ impl Compressor {
         fits
     }
 
-    /// Forget what was seen in other strings: places of this one lie from the returned number on. `None` if it is too
-    /// long for that.
+    /// Invalidates the table entries of earlier strings and returns the base for this one. Returns `None` if
+    /// the string is too long.
     fn begin(&mut self, length: usize) -> Option<u32> {
         let length = u32::try_from(length).ok().filter(|length| *length < u32::MAX / 2)?;
         if self.places.is_empty() || self.base > u32::MAX - length {
@@ -98,7 +100,8 @@ impl Compressor {
         Some(base)
     }
 
-    /// Note the three bytes at `at`; returns where the same, or others with their hash, were seen, if that is near.
+    /// Records position `at` in the hash table. Returns the previous position with the same hash if it is
+    /// within `DISTANCE_MAX`.
     #[inline]
     fn exchange(&mut self, input: &[u8], at: usize, base: u32) -> Option<usize> {
         let bytes = match input[at..].first_chunk::<4>() {
@@ -113,7 +116,7 @@ impl Compressor {
     }
 }
 
-/// How many bytes from `earlier` and from `at` on are equal, up to the longest repetition.
+/// Returns the length of the common prefix at `earlier` and `at`, up to `MATCH_MAX`.
 #[inline]
 fn common_bytes(input: &[u8], earlier: usize, at: usize) -> usize {
     let here = &input[at..input.len().min(at + MATCH_MAX)];
@@ -148,20 +151,21 @@ fn push_match(out: &mut Vec<u8>, length: usize, distance: usize) {
     out.push(distance as u8);
 }
 
-/// Decompress `input` to exactly `length` bytes. Never allocates more than [`RATIO_MAX`] times the input.
+/// Decompresses `input` to exactly `length` bytes. Never allocates more than [`RATIO_MAX`] times the input
+/// size.
 ///
 /// # Errors
-/// The input is corrupt, or makes another number of bytes.
+/// Fails if the input is corrupt or decompresses to a different length.
 pub fn decompress(input: &[u8], length: usize) -> Result<Vec<u8>, CorruptLzf> {
     let mut out = Vec::new();
     decompress_into(input, length, &mut out)?;
     Ok(out)
 }
 
-/// As [`decompress`], in place of what is in `out`.
+/// Like [`decompress`], but replaces the contents of `out`.
 ///
 /// # Errors
-/// The same; `out` holds a part then.
+/// Fails like [`decompress`], leaving partial output in `out`.
 pub fn decompress_into(input: &[u8], length: usize, out: &mut Vec<u8>) -> Result<(), CorruptLzf> {
     if length / RATIO_MAX > input.len() {
         return Err(CorruptLzf);
@@ -191,7 +195,7 @@ pub fn decompress_into(input: &[u8], length: usize, out: &mut Vec<u8>) -> Result
         if distance >= count {
             out.extend_from_within(from..from + count);
         } else {
-            // It repeats what it makes itself.
+            // The match overlaps its own output, so copy byte by byte.
             for index in from..from + count {
                 let byte = out[index];
                 out.push(byte);
@@ -214,7 +218,7 @@ mod tests {
 
     #[test]
     fn runs_are_read_as_liblzf_writes_them() {
-        // What Valkey 9.1 writes for fifty times "a", and for "hello world " three times over.
+        // Output of Valkey 9.1 for "a" repeated 50 times and for "hello world " repeated 3 times.
         assert_eq!(decompress(b"\x01aa\xe0\x25\x00\x01aa", 50), Ok(vec![b'a'; 50]));
         let text = b"\x0chello world h\xe0\x0c\x0b\x01d ";
         assert_eq!(decompress(text, 36), Ok(b"hello world ".repeat(3)));

@@ -1,8 +1,8 @@
-//! RDB: the keyspace as bytes, in the format of Redis's dump files and of DUMP's payloads.
+//! RDB, the serialization format of Redis's dump files and `DUMP` payloads.
 //!
-//! Writing goes through an [`Encoder`], which collects pieces on the thread that has the data, and a [`Finisher`], which
-//! compresses and checks them on another. [`write`] is what is written: values, and what a file has around them. [`read`]
-//! is the way back.
+//! Writing has two stages: an [`Encoder`] collects pieces on the data thread, and a [`Finisher`] compresses
+//! and checksums them on another thread. [`write`] serializes values and the file's other records. [`read`]
+//! parses them.
 
 pub mod crc64;
 mod encoder;

@@ -9,9 +9,9 @@ use super::versions::foreign_type;
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 /// The module types of RediSearch and valkey-search whose auxiliary data defines indexes.
 const SEARCH_TYPES: [&str; 2] = ["ft_index0", "Vk-Search"];
-/// Distinct module types that are named for one file.
+/// Maximum number of distinct module types reported per file.
 const TYPES_MAX: usize = 32;
-/// Bytes of a key that an error message shows.
+/// Maximum number of key bytes shown in an error message.
 const KEY_BYTES_MAX: usize = 256;
 
 /// The module data that a reader of an RDB file has skipped.
@@ -22,19 +22,19 @@ pub struct SkippedModuleData {
 }
 
 impl SkippedModuleData {
-    /// Record auxiliary data of the module type `id`.
+    /// Records auxiliary data of the module type `id`.
     pub fn add_aux(&mut self, id: u64) {
         if self.types.len() < TYPES_MAX {
             self.types.insert(type_name(id));
         }
     }
 
-    /// Record module metadata that is attached to a key.
+    /// Records module metadata that is attached to a key.
     pub fn add_key_metadata(&mut self) {
         self.keys_with_metadata += 1;
     }
 
-    /// One warning for each kind of skipped data.
+    /// Returns one warning for each kind of skipped data.
     pub fn warnings(&self) -> Vec<String> {
         let aux = self.types.iter().map(|name| {
             let is_search = SEARCH_TYPES.contains(&name.as_str());
@@ -47,12 +47,13 @@ impl SkippedModuleData {
     }
 }
 
-/// Whether values of RDB type `number` belong to a module. Such a value begins with its module type ID.
+/// Returns true if values of RDB type `number` belong to a module. Such a value begins with its module type
+/// ID.
 pub fn is_module_value(number: u8) -> bool {
     matches!(number, opcode::TYPE_MODULE_PRERELEASE | opcode::TYPE_MODULE)
 }
 
-/// Describe a key whose value has an unsupported type: `key 'k' is a value of a module (type ReJSON-RL)`.
+/// Describes a key whose value has an unsupported type: `key 'k' is a value of a module (type ReJSON-RL)`.
 pub fn describe_unsupported(key: &[u8], number: u8, valkey: bool, module_id: Option<u64>) -> String {
     let what = match module_id {
         Some(id) => format!("a value of a module (type {})", type_name(id)),

@@ -1,19 +1,20 @@
-//! Payloads of DUMP: one value by itself.
+//! `DUMP` payloads, which each serialize a single value.
 //!
 //! ```text
 //! type, value, version: u16, checksum: u64
 //! ```
 //!
-//! What other servers have no form for stands behind the value, in auxiliary fields.
+//! Data that other servers cannot represent follows the value, in auxiliary fields.
 
 use super::write::{Content, ValueWriter, write_item};
 use super::{Encoder, Finisher, Format};
 use crate::collections::Object;
 use crate::keyspace::{Collection, EntryRef};
 
-/// A value as DUMP answers with it, its strings compressed if `compress`.
+/// Returns the `DUMP` payload of an entry, with compressed strings if `compress` is set.
 ///
-/// Its version is the earliest that has everything in it, so that as many servers as possible can restore it.
+/// It uses the lowest RDB version that can represent the value, so that as many servers as possible can
+/// restore it.
 pub fn payload(entry: EntryRef<'_>, compress: bool) -> Vec<u8> {
     let content = Content::of(entry);
     let format = match content {
@@ -30,7 +31,7 @@ pub fn payload(entry: EntryRef<'_>, compress: bool) -> Vec<u8> {
     seal(encoder, format, compress)
 }
 
-/// What was encoded, with the version and the checksum that end every payload.
+/// Finishes a payload by appending the version and the checksum.
 pub(super) fn seal(mut encoder: Encoder, format: Format, compress: bool) -> Vec<u8> {
     encoder.raw(&format.version().to_le_bytes());
 

@@ -1,27 +1,27 @@
-//! What is known of a stream beyond what the value has room for in the format that every server reads: which pending entries
-//! were given back, and what producers have added.
+//! Stream state that the portable RDB format cannot hold: pending entries released with `XNACK`, and
+//! idempotent-producer state.
 //!
-//! It stands in auxiliary fields behind the value, which other servers pass over. To them, an entry that was given back belongs
-//! to a consumer without a name.
+//! It is stored in auxiliary fields after the value, which other servers ignore. They see a released entry as
+//! pending for a consumer with an empty name.
 //!
 //! ```text
-//! r, group, whether it has a consumer without a name, ids
-//! m, seconds, entries of each producer, entries ever added, entries sent again
-//! p, each: producer, the producer's own id, id
+//! r, group, whether it has a consumer with an empty name, released IDs
+//! m, retention seconds, max entries per producer, entries added, duplicates
+//! p, for each entry: producer, idempotent ID, stream ID
 //! ```
-//! Numbers have eight bytes, the lowest first; texts have their length in front.
+//! Numbers are 8 bytes, little-endian. Strings are length-prefixed.
 
 use std::sync::Arc;
 
 use crate::collections::stream::{Group, Memory, Producers, Stream, StreamId};
 
-/// The name of these fields.
+/// The name of these auxiliary fields.
 pub const STREAM_FIELD: &str = "pycluster-stream";
 
-/// Entries of producers that one field has.
+/// Maximum number of producer entries per field.
 const ENTRIES_PER_FIELD: usize = 1_024;
 
-/// The entries of a group that were given back.
+/// Encodes a group's released entries.
 pub fn released(name: &[u8], group: &Group) -> Vec<u8> {
     let mut out = vec![b'r'];
     text(&mut out, name);
@@ -30,17 +30,18 @@ pub fn released(name: &[u8], group: &Group) -> Vec<u8> {
     out
 }
 
-/// What is known of all producers, but for their entries.
+/// Encodes the producers' settings and counters, without their entries.
 pub fn memory(producers: &Producers) -> Vec<u8> {
     let Memory { duration_s, ids_max } = producers.memory;
     let numbers = [duration_s, ids_max as u64, producers.added, producers.duplicates];
     [b'm'].into_iter().chain(numbers.into_iter().flat_map(u64::to_le_bytes)).collect()
 }
 
-/// An entry of a producer's: its id in the stream, and the producer.
+/// A producer entry: its stream ID and its producer.
 pub type ProducerEntry = (StreamId, Arc<[u8]>);
 
-/// Some entries of producers behind one of them, and the last of these, if there are any.
+/// Encodes a batch of producer entries that follow `after`. Returns the field and its last entry, or `None`
+/// if there are no more.
 pub fn entries(producers: &Producers, after: Option<&ProducerEntry>) -> Option<(Vec<u8>, ProducerEntry)> {
     let (mut out, mut last) = (vec![b'p'], None);
     for (id, producer, own_id) in producers.known_after(after).take(ENTRIES_PER_FIELD) {
@@ -62,7 +63,7 @@ fn number_pair(out: &mut Vec<u8>, id: StreamId) {
     out.extend_from_slice(&id.seq.to_le_bytes());
 }
 
-/// Add to a stream what such a field says; `None` if it says nothing that makes sense.
+/// Applies an auxiliary field to a stream. Returns `None` if the field is malformed.
 pub fn apply(stream: &mut Stream, field: &[u8]) -> Option<()> {
     let (kind, rest) = field.split_first()?;
     let mut rest = Rest(rest);
@@ -91,7 +92,7 @@ pub fn apply(stream: &mut Stream, field: &[u8]) -> Option<()> {
             while !rest.0.is_empty() {
                 producers.add(rest.text()?, rest.text()?, rest.id()?);
             }
-            // They were counted before.
+            // The `m` field has already counted these entries.
             producers.added = added;
         }
         _ => return None,
@@ -99,7 +100,7 @@ pub fn apply(stream: &mut Stream, field: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// What is yet to be read of a field.
+/// The unread bytes of a field.
 struct Rest<'a>(&'a [u8]);
 
 impl<'a> Rest<'a> {

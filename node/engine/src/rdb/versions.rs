@@ -1,18 +1,18 @@
-//! Which versions of the format are read, and who writes what can't be.
+//! The supported RDB versions, and descriptions of the unsupported types of other servers.
 
 use super::opcode::VALKEY_VERSION;
 
-/// The last version of Redis's whose types and opcodes are known: that of Redis 8.12.
+/// The latest Redis RDB version whose types and opcodes are known (Redis 8.12).
 const REDIS_VERSION_MAX: u32 = 17;
-/// The last one of Valkey's: that of Valkey 9.2.
+/// The latest known Valkey RDB version (Valkey 9.2).
 const VALKEY_VERSION_MAX: u32 = 81;
-/// The first version of Redis's whose payloads of DUMP may be without a checksum.
+/// The first Redis RDB version whose `DUMP` payloads may omit the checksum.
 const NO_CHECKSUM_VERSION_MIN: u32 = 15;
 
-/// What is said of a version that is not known.
+/// The hint in error messages about an unknown version.
 pub const KNOWN_VERSIONS: &str = "the last known ones are 17 (Redis 8.12) and 81 (Valkey 9.2)";
 
-/// Whether everything in an image of this version has a known form.
+/// Returns true if all types and opcodes of this version are known.
 pub fn is_known(version: u32, valkey: bool) -> bool {
     if valkey {
         (u32::from(VALKEY_VERSION)..=VALKEY_VERSION_MAX).contains(&version)
@@ -21,17 +21,17 @@ pub fn is_known(version: u32, valkey: bool) -> bool {
     }
 }
 
-/// Whether a version is later than all that are known.
+/// Returns true if `version` is newer than every known version.
 pub fn is_later(version: u32, valkey: bool) -> bool {
     version > if valkey { VALKEY_VERSION_MAX } else { REDIS_VERSION_MAX }
 }
 
-/// Whether zeros may stand where a payload's checksum does.
+/// Returns true if a payload of this version may have zeros instead of a checksum.
 pub fn may_lack_checksum(version: u32, valkey: bool) -> bool {
     !valkey && version >= NO_CHECKSUM_VERSION_MIN
 }
 
-/// What a value is whose form is known, but not the type itself here; and the first version that writes it.
+/// Describes a known but unsupported type, including the server release that introduced it.
 pub fn foreign_type(number: u8, valkey: bool) -> Option<&'static str> {
     Some(match (number, valkey) {
         (23, true) => "a path hash, a type of Valkey 9.2,",

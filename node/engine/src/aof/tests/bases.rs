@@ -1,4 +1,4 @@
-//! Bases of other kinds, and what files say of the time.
+//! Tests for AOF base formats and timestamp annotations.
 
 use std::fs;
 
@@ -46,7 +46,7 @@ fn what_is_appended_begins_with_a_base_of_its_own() {
 fn commands_may_follow_an_image_that_ends_where_a_piece_that_is_read_does() {
     let code = b"#!lua name=lib\nserver.register_function('f', function() return 42 end)";
     let mut length = READ_BYTES - 1_000;
-    // The second value makes up for what is around it in the file.
+    // The second pass adjusts the value's length so that the base is exactly `READ_BYTES` long.
     for _ in 0..2 {
         let scratch = Scratch::new();
         let mut first = started(&scratch, &[("rdbcompression", "no")]).unwrap();
@@ -143,7 +143,8 @@ fn a_base_of_commands_makes_what_there_was() {
         "XGROUP CREATECONSUMER log group idle",
         "XDEL log 3-1",
         "XGROUP CREATE empty group $ MKSTREAM",
-        // Pending entries that are trimmed, deleted, or both, before, between and behind what is left.
+        // Pending entries that were trimmed, deleted or both, located before, between and after the remaining
+        // entries.
         "XADD gaps 1-1 a b",
         "XADD gaps 2-1 a b",
         "XADD gaps 3-1 a b",

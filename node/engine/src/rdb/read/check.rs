@@ -1,4 +1,4 @@
-//! Looking at an RDB file without keeping what is in it.
+//! Validates an RDB file and collects statistics, without retaining its data.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -8,31 +8,32 @@ use super::loader::Loader;
 use super::records::{Counts, LoadOptions, Loaded, Target};
 use crate::keyspace::{Keyspace, ValueType};
 
-/// Bytes read at once.
+/// The size of each read.
 const READ_BYTES: usize = 1 << 20;
 
-/// What was found in an RDB file.
+/// The result of checking an RDB file.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// The version in the header, and whether it is one of Valkey's; 0: there is no header.
+    /// The RDB version, or 0 if the header is missing. `valkey` is true for Valkey's version numbering.
     pub version: u32,
     pub valkey: bool,
-    /// What the file says of itself.
+    /// The file's auxiliary fields.
     pub aux: Vec<(Vec<u8>, Vec<u8>)>,
-    /// Keys, and those of them that expire, by database.
+    /// For each database, the number of keys and the number of keys with an expiry.
     pub databases: BTreeMap<u64, (u64, u64)>,
-    /// Keys by type.
+    /// The number of keys of each type.
     pub types: [u64; TYPES.len()],
     pub counts: Counts,
-    /// Keys that expire whose time is over.
+    /// The number of keys that have already expired.
     pub expired: u64,
-    /// Bytes of the file, and those that were understood.
+    /// The size of the file, and the number of bytes parsed successfully.
     pub total_bytes: u64,
     pub good_bytes: u64,
-    /// Whether the file has a checksum that was found to be right.
+    /// True if the file has a checksum and it was verified.
     pub has_checksum: bool,
     pub damage: Option<RdbError>,
-    /// The image is whole, and the damage is that something follows it: commands, in an append-only file.
+    /// True if the snapshot is complete and the only error is trailing data, such as the commands after an
+    /// AOF's RDB preamble.
     pub is_followed: bool,
 }
 
@@ -46,7 +47,7 @@ pub const TYPES: [ValueType; 6] = [
     ValueType::Stream,
 ];
 
-/// Counts keys and removes them again.
+/// A load target that counts each key and then removes it.
 struct Examiner {
     keyspace: Keyspace,
     database: u64,
@@ -78,10 +79,10 @@ impl Target for Examiner {
     }
 }
 
-/// Read an RDB file to its end, or up to where it is damaged. Takes the memory of its largest value.
+/// Reads an RDB file to its end or to the first error. It needs only as much memory as the largest value.
 ///
 /// # Errors
-/// The system refused to read it.
+/// Fails if the file cannot be read.
 pub fn check(mut file: impl Read, mut options: LoadOptions, now_ms: i64) -> io::Result<Report> {
     options.expired_before_ms = i64::MIN;
     let keyspace = Keyspace::new(crate::clock::random_seeds(), 1);

@@ -1,13 +1,13 @@
-//! Reading from the bytes that have come so far.
+//! A cursor that decodes RDB primitives from a possibly incomplete buffer.
 
 use super::error::Reason;
 use super::text::{Text, TextBuffer};
 use crate::rdb::{lzf, opcode};
 
-/// Why a step of reading ends before its end.
+/// The reason why a parsing step did not complete.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// It needs at least this many bytes, counted from its beginning; it has changed nothing and is to be taken again.
+    /// The step needs at least this many bytes, counted from its start. It had no effect and must be retried.
     More(usize),
     Bad(Reason),
 }
@@ -18,44 +18,44 @@ impl From<Reason> for Stop {
     }
 }
 
-/// Result of a step, or of a part of one.
+/// The result of a parsing step, or of part of one.
 pub type Step<T> = Result<T, Stop>;
 
-/// A place in the bytes that are there.
+/// A read position in the available bytes.
 #[derive(Debug)]
 pub struct Cursor<'a> {
     bytes: &'a [u8],
     at: usize,
-    /// The longest string that is let through, in bytes.
+    /// Maximum accepted string length, in bytes.
     string_bytes_max: u64,
 }
 
-/// What stands where a length may.
+/// A decoded length field.
 enum Length {
     Bytes(u64),
-    /// A string follows in the encoding that this byte says.
+    /// A string follows in the special encoding that this byte identifies.
     Encoded(u8),
 }
 
 impl<'a> Cursor<'a> {
-    /// The beginning of `bytes`.
+    /// Creates a cursor at the start of `bytes`.
     pub fn new(bytes: &'a [u8], string_bytes_max: u64) -> Self {
         Self { bytes, at: 0, string_bytes_max }
     }
 
-    /// Bytes read so far.
+    /// Returns the number of bytes read so far.
     #[inline]
     pub fn at(&self) -> usize {
         self.at
     }
 
-    /// Whether everything that is there was read.
+    /// Returns true if all available bytes have been read.
     #[inline]
     pub fn is_at_end(&self) -> bool {
         self.at == self.bytes.len()
     }
 
-    /// The next `count` bytes.
+    /// Reads the next `count` bytes.
     #[inline]
     pub fn take(&mut self, count: usize) -> Step<&'a [u8]> {
         match self.bytes[self.at..].get(..count) {
@@ -67,7 +67,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// The first `count` bytes, of which some may have been read.
+    /// Rewinds to the start and reads `count` bytes.
     pub fn take_from_start(&mut self, count: usize) -> Step<&'a [u8]> {
         self.at = 0;
         self.take(count)
@@ -84,7 +84,7 @@ impl<'a> Cursor<'a> {
         Ok(self.take(1)?[0])
     }
 
-    /// A time in milliseconds, or another number of 64 bits, the lowest byte first.
+    /// Reads a little-endian 64-bit integer, such as a time in milliseconds.
     pub fn i64(&mut self) -> Step<i64> {
         Ok(i64::from_le_bytes(self.array()?))
     }
@@ -97,7 +97,6 @@ impl<'a> Cursor<'a> {
         Ok(f64::from_le_bytes(self.array()?))
     }
 
-    /// A number of 64 bits, the highest byte first.
     pub fn u64_big_endian(&mut self) -> Step<u64> {
         Ok(u64::from_be_bytes(self.array()?))
     }
@@ -117,7 +116,7 @@ impl<'a> Cursor<'a> {
         })
     }
 
-    /// A length or another number in the same form.
+    /// Reads a number in the RDB length encoding.
     #[inline]
     pub fn length(&mut self) -> Step<u64> {
         match self.length_or_encoding()? {
@@ -126,7 +125,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// A string; one that is compressed is unpacked into `buffer`.
+    /// Reads a string. A compressed string is decompressed into `buffer`.
     #[inline]
     pub fn text<'b>(&mut self, buffer: &'b mut TextBuffer) -> Step<Text<'b>>
     where

@@ -1,21 +1,21 @@
-//! Finding out whether a word of a small collection was there before.
+//! Detects duplicate elements while a small collection is loaded.
 
 use hashbrown::HashTable;
 
 use crate::keyspace::KeyHasher;
 
-/// Places of the words that have been seen.
+/// A hash set that stores the positions of the elements seen so far.
 #[derive(Debug, Default)]
 pub struct Distinct(HashTable<u32>);
 
 impl Distinct {
-    /// Forget all words.
     #[inline]
     pub fn clear(&mut self) {
         self.0.clear();
     }
 
-    /// Note a word that is at `place`; false if there was an equal one. `word_at` returns what is at a place.
+    /// Records the element `word` at position `place`. Returns false if it is a duplicate. `word_at` returns
+    /// the element at a position.
     #[inline]
     pub fn add<'w>(
         &mut self,

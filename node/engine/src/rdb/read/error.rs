@@ -1,42 +1,42 @@
-//! What can be wrong with an RDB image.
+//! Errors from parsing RDB data.
 
 use std::fmt;
 
 use crate::keyspace::describe_count;
 use crate::rdb::versions::KNOWN_VERSIONS;
 
-/// An image that can't be loaded: where, and why.
+/// An RDB parse error and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RdbError {
-    /// Bytes of the image before what is wrong.
+    /// The byte offset at which the error was detected.
     pub offset: u64,
     pub reason: Reason,
 }
 
-/// Why an image, or a value, can't be loaded.
+/// The reason why a snapshot or value cannot be loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// It does not begin with a magic word and a version.
+    /// The data does not start with a magic string and a version.
     NoHeader,
-    /// Of a version that is not known.
+    /// The RDB version is not supported.
     Version(u32),
-    /// It ends in the middle.
+    /// The data ends prematurely.
     Truncated,
-    /// It does not have the checksum that stands at its end.
+    /// The stored checksum does not match the data.
     Checksum { stored: u64, computed: u64 },
-    /// A type of value or an opcode that does not exist.
+    /// An unknown value type or opcode.
     Type(u8),
-    /// A value, or data beside values, that only a module or a later version understands; what it is.
+    /// A value or record that only a module or a later version supports, with its description.
     Unsupported(&'static str),
     /// A key whose value has an unsupported type; the description names both.
     UnsupportedKey(Box<str>),
-    /// A number of a database that there is not.
+    /// The database index is out of range.
     Database { index: u64, count: usize },
-    /// A key that was there already.
+    /// The key already exists.
     DuplicateKey(Box<[u8]>),
-    /// A string longer than any may be.
+    /// A string exceeds the maximum length.
     StringTooLong { bytes: u64, bytes_max: u64 },
-    /// A structure that breaks its own rules; which.
+    /// A malformed structure, with a description of the problem.
     Malformed(&'static str),
 }
 

@@ -1,4 +1,4 @@
-//! Hashes as they are loaded.
+//! Builds hashes from RDB data.
 
 use super::distinct::Distinct;
 use super::error::Reason;
@@ -10,25 +10,25 @@ use crate::memory::SlabAllocator;
 
 const DUPLICATE: Reason = Reason::Malformed("a hash with two equal fields");
 
-/// Limits that let a hash say what it says.
+/// Limits that never trigger a change of the reported encoding.
 const NO_LIMITS: HashLimits = HashLimits { entries: usize::MAX, value_bytes: usize::MAX };
 
-/// A hash being built.
+/// A hash that is being built.
 #[derive(Debug, Default)]
 pub struct HashLoader {
-    /// Whether OBJECT ENCODING is going to say `hashtable`.
+    /// True if `OBJECT ENCODING` will report `hashtable`.
     hashtable: bool,
-    /// Names and values as a packed hash has them, until the hash is an object.
+    /// The fields and values in packed form, until the hash is converted to an object.
     packed: Vec<u8>,
     count: usize,
     distinct: Distinct,
     object: Option<HashObject>,
-    /// Fields that were left out, because their time was over.
+    /// The number of fields skipped because they have expired.
     pub expired: u64,
 }
 
 impl HashLoader {
-    /// Begin with a hash without fields.
+    /// Starts a new, empty hash.
     pub fn start(&mut self, hashtable: bool) {
         self.hashtable = hashtable;
         self.packed.clear();
@@ -37,10 +37,10 @@ impl HashLoader {
         self.object = None;
     }
 
-    /// Add a field; the encoding changes where a long name or value demands it.
+    /// Adds a field. A long name or value switches the encoding to `hashtable`.
     ///
     /// # Errors
-    /// There is one of this name.
+    /// Fails on a duplicate field.
     pub fn add(&mut self, room: &mut Room<'_>, name: Text<'_>, value: Text<'_>) -> Result<(), Reason> {
         let (mut name_digits, mut value_digits) = (itoa::Buffer::new(), itoa::Buffer::new());
         let (name, value) = (name.bytes(&mut name_digits), value.bytes(&mut value_digits));
@@ -49,10 +49,10 @@ impl HashLoader {
         self.push(room, name, value, None)
     }
 
-    /// Add a field that expires at a Unix time in milliseconds, or never; one whose time is over is left out.
+    /// Adds a field with an optional expiry, as a Unix time in milliseconds. An expired field is skipped.
     ///
     /// # Errors
-    /// There is one of this name.
+    /// Fails on a duplicate field.
     pub fn add_expiring(
         &mut self,
         room: &mut Room<'_>,
@@ -68,10 +68,10 @@ impl HashLoader {
         self.push(room, name.bytes(&mut name_digits), value.bytes(&mut value_digits), expiry_ms)
     }
 
-    /// Add names and values that follow one another.
+    /// Adds fields from alternating names and values.
     ///
     /// # Errors
-    /// What the words say; a name without a value, or a second field of a name.
+    /// Fails on an error from `words`, a name without a value, or a duplicate field.
     pub fn add_all<'t>(
         &mut self,
         room: &mut Room<'_>,
@@ -90,10 +90,10 @@ impl HashLoader {
         Ok(())
     }
 
-    /// Add names, values and times of expiry (0: never) that follow one another.
+    /// Adds fields from triples of name, value and expiry, where 0 means no expiry.
     ///
     /// # Errors
-    /// As [`add_all`](Self::add_all).
+    /// Fails like [`add_all`](Self::add_all), or on a missing or invalid expiry.
     pub fn add_all_expiring<'t>(
         &mut self,
         room: &mut Room<'_>,
@@ -136,12 +136,12 @@ impl HashLoader {
         }
         let expiry = expiry_ms.map_or(NewExpiry::None, NewExpiry::At);
         let object = self.object.get_or_insert_with(|| object_of(&self.packed, room));
-        // At the beginning of time no field's time is over.
+        // With the time set to `i64::MIN`, no field counts as expired.
         let is_new = object.put(room.slabs, name, value, expiry, &NO_LIMITS, i64::MIN);
         if is_new { Ok(()) } else { Err(DUPLICATE) }
     }
 
-    /// The hash. One that is larger than a listpack may be is a hash table.
+    /// Returns the finished hash. It has the `hashtable` encoding if it exceeds the listpack limits.
     pub fn finish(&mut self, limits: &HashLimits) -> Built<'_> {
         if self.count == 0 {
             return if self.expired > 0 { Built::Expired } else { Built::Empty };
@@ -162,7 +162,7 @@ impl HashLoader {
         }
     }
 
-    /// Free what was built so far.
+    /// Frees the partially built hash.
     pub fn abandon(&mut self, slabs: &mut SlabAllocator) {
         if let Some(mut object) = self.object.take() {
             object.free_step(slabs, usize::MAX);
@@ -170,7 +170,7 @@ impl HashLoader {
     }
 }
 
-/// A hash with the fields of a packed one.
+/// Converts a packed hash to an object.
 fn object_of(bytes: &[u8], room: &mut Room<'_>) -> HashObject {
     let mut object = HashObject::new(room.hasher, true);
     let mut words = packed::elements(bytes);

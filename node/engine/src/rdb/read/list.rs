@@ -1,4 +1,4 @@
-//! Lists as they are loaded.
+//! Builds lists from RDB data.
 
 use super::error::Reason;
 use super::room::{Built, Room};
@@ -8,21 +8,21 @@ use crate::collections::{Object, PACKED_BYTES_MAX};
 use crate::keyspace::{NewValue, ValueType};
 use crate::memory::SlabAllocator;
 
-/// A list being built: of elements one by one, or of whole nodes.
+/// A list that is being built, from single elements or from complete quicklist nodes.
 #[derive(Debug, Default)]
 pub struct ListLoader {
-    /// The count, and the elements behind it, as a packed list has them; until the list is an object.
+    /// The count and the elements in packed form, until the list is converted to an object.
     packed: Vec<u8>,
     count: usize,
-    /// Bytes that the elements take in Redis's listpack.
+    /// The size that the elements would have in a Redis listpack.
     listpack_bytes: usize,
     list: Option<List>,
-    /// The elements of the node that is read.
+    /// A scratch buffer for the elements of the current node.
     node: Vec<u8>,
 }
 
 impl ListLoader {
-    /// Begin with a list without elements.
+    /// Starts a new, empty list.
     pub fn start(&mut self) {
         self.packed.clear();
         self.packed.extend_from_slice(&[0; PackedList::COUNT_BYTES]);
@@ -31,7 +31,7 @@ impl ListLoader {
         self.list = None;
     }
 
-    /// Add an element.
+    /// Appends an element.
     pub fn push(&mut self, room: &mut Room<'_>, text: Text<'_>) {
         let mut digits = itoa::Buffer::new();
         let bytes = text.bytes(&mut digits);
@@ -61,10 +61,10 @@ impl ListLoader {
         self.listpack_bytes += encoded.listpack_bytes();
     }
 
-    /// Add a node with these elements.
+    /// Appends a node that holds `elements`.
     ///
     /// # Errors
-    /// What the elements say.
+    /// Returns the first error from `elements`.
     pub fn push_node<'t>(
         &mut self,
         room: &mut Room<'_>,
@@ -90,7 +90,7 @@ impl ListLoader {
         Ok(())
     }
 
-    /// Add a node with one element that takes no other one in.
+    /// Appends a plain node, which holds exactly one element.
     pub fn push_alone(&mut self, room: &mut Room<'_>, text: Text<'_>) {
         let mut digits = itoa::Buffer::new();
         let bytes = text.bytes(&mut digits);
@@ -100,7 +100,7 @@ impl ListLoader {
         list.append_node(room.slabs, &self.node, 1, Some(bytes.len()));
     }
 
-    /// The list.
+    /// Returns the finished list.
     pub fn finish(&mut self, room: &mut Room<'_>) -> Built<'_> {
         if self.list.is_none() {
             if self.count == 0 {
@@ -123,7 +123,7 @@ impl ListLoader {
         Built::Value(NewValue::Object(Box::new(Object::List(list))))
     }
 
-    /// Free what was built so far.
+    /// Frees the partially built list.
     pub fn abandon(&mut self, slabs: &mut SlabAllocator) {
         if let Some(mut list) = self.list.take() {
             list.free_step(slabs, usize::MAX);
@@ -131,7 +131,7 @@ impl ListLoader {
     }
 }
 
-/// A list of nodes, the elements that were gathered as its first one.
+/// Converts the list to a quicklist, if it is not an object yet. The packed elements become its first node.
 fn become_quicklist<'l>(
     list: &'l mut Option<List>,
     room: &mut Room<'_>,

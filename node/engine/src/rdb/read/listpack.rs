@@ -1,8 +1,8 @@
-//! Listpacks, looked at before they are believed.
+//! A validating parser for untrusted listpacks.
 //!
-//! Layout: the length in bytes (four, the lowest first), the number of elements (two; `0xffff` when it is not known),
-//! the elements, `0xff`. An element is its encoding, its bytes, and the length of both in one to five bytes of seven
-//! bits, the highest first.
+//! Layout: the total size (4 bytes, little-endian), the element count (2 bytes, `0xffff` if unknown), the
+//! elements, and `0xff`. An element consists of its encoding, its data, and a back-length: the size of those
+//! two in one to five 7-bit groups, most significant first.
 
 use super::error::Reason;
 use super::text::Text;
@@ -13,20 +13,20 @@ const COUNT_UNKNOWN: u16 = u16::MAX;
 
 const CUT: Reason = Reason::Malformed("a listpack element that reaches beyond its listpack");
 
-/// The elements of a listpack in order; ends with an error where the listpack breaks its rules.
+/// An iterator over a listpack's elements. It yields an error where the listpack is malformed.
 #[derive(Clone, Debug)]
 pub struct Listpack<'a> {
     pack: &'a [u8],
     at: usize,
-    /// Elements that are still to come, if the header says so.
+    /// The number of remaining elements, if the header has a count.
     left: Option<u16>,
 }
 
 impl<'a> Listpack<'a> {
-    /// The listpack that fills `pack`.
+    /// Parses the header of the listpack that occupies all of `pack`.
     ///
     /// # Errors
-    /// Header or end are wrong.
+    /// Fails if the header or the terminator is invalid.
     pub fn new(pack: &'a [u8]) -> Result<Self, Reason> {
         let [a, b, c, d, low, high, ..] = *pack else {
             return Err(Reason::Malformed("a listpack shorter than its header"));
@@ -41,7 +41,7 @@ impl<'a> Listpack<'a> {
         Ok(Self { pack, at: HEADER_BYTES, left: (count != COUNT_UNKNOWN).then_some(count) })
     }
 
-    /// Where the next element is.
+    /// Returns the offset of the next element.
     pub fn position(&self) -> usize {
         self.at
     }
@@ -49,7 +49,7 @@ impl<'a> Listpack<'a> {
     #[inline]
     fn element(&mut self) -> Result<Text<'a>, Reason> {
         let start = self.at;
-        // The last byte is the end.
+        // Exclude the terminator byte.
         let body = &self.pack[start..self.pack.len() - 1];
         let (text, size) = element(body).ok_or(CUT)?;
         let (back, back_bytes) = back_length(size);
@@ -82,7 +82,7 @@ impl<'a> Iterator for Listpack<'a> {
     }
 }
 
-/// The element at the start of `body`, and the bytes of its encoding and itself.
+/// Decodes the element at the start of `body`. Returns it with the size of its encoding and data.
 #[inline]
 fn element(body: &[u8]) -> Option<(Text<'_>, usize)> {
     let head = *body.first()?;
@@ -108,12 +108,12 @@ fn element(body: &[u8]) -> Option<(Text<'_>, usize)> {
     }
 }
 
-/// What has to stand behind an element of this size, and how many bytes that are.
+/// Returns the expected back-length for an element of `size` bytes, and the number of bytes that it occupies.
 #[inline]
 fn back_length(size: usize) -> ([u8; 5], usize) {
     let bytes = match size {
         0..=0x7f => 1,
-        // Redis goes on to the next byte one earlier than it must.
+        // Redis switches to the next width one value earlier than necessary.
         0x80..0x3fff => 2,
         0x3fff..0x1f_ffff => 3,
         0x1f_ffff..0xfff_ffff => 4,

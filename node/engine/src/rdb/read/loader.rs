@@ -1,4 +1,4 @@
-//! The records of an image, read as its bytes come.
+//! An incremental parser for the records of an RDB snapshot.
 
 mod packed;
 
@@ -17,75 +17,75 @@ use crate::rdb::stream_extras::{self, STREAM_FIELD};
 use crate::rdb::{opcode, versions};
 use packed::Envelope;
 
-/// Versions from this one on have a checksum.
+/// The first RDB version that has a checksum.
 const CHECKSUM_VERSION_MIN: u32 = 5;
-/// Words about the image that are kept, and bytes of each at most.
+/// Maximum number of auxiliary fields to retain, and maximum length of each name and value.
 const AUX_COUNT_MAX: usize = 64;
 const AUX_BYTES_MAX: usize = 1 << 10;
-/// What is kept of a buffer that has held an unusually long string.
+/// The pending buffer is shrunk after use if its capacity exceeds this size.
 const PENDING_KEPT_BYTES_MAX: usize = 1 << 20;
 
-/// What is wrong with what stands beside a value.
+/// The error message for invalid memcached metadata.
 pub(super) const BAD_ITEM: &str = "words about a value that make no sense";
 
-/// What is to be read next.
+/// The parser's state: the item that it expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Header,
-    /// An opcode with what follows it, or a type, a key and, if it is a string, its value.
+    /// An opcode and its operands, or a type and a key. A string value is read in the same step.
     Record,
-    /// More of a value of this type.
+    /// The rest of a value of this type.
     Value(u8),
-    /// What else is known of the stream that was read, if anything.
+    /// Optional auxiliary fields with extra state for the stream that was just read.
     StreamExtras(u8),
-    /// More names of a template of hashes, so many.
+    /// The remaining `left` field names of a hash template.
     TemplateNames {
         left: u64,
     },
-    /// What so many kinds of modules' data say of the next key.
+    /// The remaining `left` module metadata entries of the next key.
     KeyData {
         left: u64,
     },
-    /// More of what a module wrote; behind it comes what so many others say of the key.
+    /// The rest of one module's data. `left` more metadata entries of the key follow it.
     ModuleData {
         left: u64,
     },
     Checksum,
-    /// The image is packed as a whole, and what follows is to be unpacked.
+    /// The snapshot is compressed in its entirety, so the remaining input must be decompressed.
     Packed,
     Done,
 }
 
-/// Takes an RDB image in, in pieces of any size, and stores its keys.
+/// Parses an RDB snapshot from chunks of any size and stores its keys.
 ///
-/// It keeps no more than the one string, or pair of them, that has not come whole. Whoever drops it unfinished while the
-/// keyspace lives on calls [`abandon`](Self::abandon) first.
+/// It buffers at most one incomplete string, or pair of strings. Call [`abandon`](Self::abandon) before
+/// dropping an unfinished loader whose keyspace stays in use.
 pub struct Loader {
     records: Records,
     state: State,
     version: u32,
     valkey: bool,
     key: Vec<u8>,
-    /// The stream that was read and has yet to be stored.
+    /// A stream that has been read but not stored yet.
     stream: Option<Box<Object>>,
     reader: ValueReader,
     buffers: [TextBuffer; 2],
-    /// The beginning of the next step, while more of it is to come, and the bytes that it needs at least.
+    /// The buffered input of an incomplete step, and the minimum number of bytes that the step needs.
     pending: Vec<u8>,
     needed_bytes: usize,
-    /// Bytes of the image that have been understood.
+    /// The number of bytes parsed so far.
     offset: u64,
     checksum: Crc64,
     has_checksum: bool,
     aux: Vec<(Vec<u8>, Vec<u8>)>,
-    /// Libraries of functions, as their code.
+    /// The source code of the function libraries.
     libraries: Vec<Vec<u8>>,
     skipped: SkippedModuleData,
     envelope: Option<Box<Envelope>>,
 }
 
 impl Loader {
-    /// A loader that has received nothing yet.
+    /// Creates a loader that expects the RDB header.
     pub fn new(options: LoadOptions) -> Self {
         let (attributes, counts) = Default::default();
         Self {
@@ -109,13 +109,13 @@ impl Loader {
         }
     }
 
-    /// Take the next bytes of the image in; returns how many. These are all, unless the image ends before: see
-    /// [`is_finished`](Self::is_finished).
+    /// Parses the next chunk and returns the number of bytes consumed. That is all of `input` unless the
+    /// snapshot ends earlier: see [`is_finished`](Self::is_finished).
     ///
-    /// The time it takes follows the number of bytes: some 100 ns for each element of a collection.
+    /// The time is proportional to the input size, at roughly 100 ns per collection element.
     ///
     /// # Errors
-    /// What is wrong with the image. The keys before that are stored, the loader is of no more use.
+    /// Fails if the data is invalid. Earlier keys remain stored, and the loader must not be used again.
     pub fn feed<T: Target>(&mut self, input: &[u8], target: &mut T) -> Result<usize, RdbError> {
         let result = self.take_any(input, target);
         if result.is_err() {
@@ -136,7 +136,7 @@ impl Loader {
             }
             self.take_pending(target)?;
         }
-        // A checksum is computed of long runs: those of single steps would take much longer.
+        // Checksum long runs at once, which is much faster than updating it after each step.
         let mut hashed = at;
         while !matches!(self.state, State::Done | State::Packed) {
             let is_hashed = self.state != State::Checksum;
@@ -159,7 +159,7 @@ impl Loader {
         Ok(at)
     }
 
-    /// Take a step that has begun in an earlier piece.
+    /// Retries a step that began in an earlier chunk.
     fn take_pending<T: Target>(&mut self, target: &mut T) -> Result<(), RdbError> {
         let mut pending = std::mem::take(&mut self.pending);
         let is_hashed = self.state != State::Checksum;
@@ -180,7 +180,8 @@ impl Loader {
         Ok(())
     }
 
-    /// Take one step; the bytes that it took, or that it needs at least.
+    /// Runs one step. The inner result is `Ok` with the bytes consumed, or `Err` with the minimum number of
+    /// bytes needed.
     #[inline]
     fn step<T: Target>(&mut self, bytes: &[u8], target: &mut T) -> Result<Result<usize, usize>, RdbError> {
         let mut cursor = Cursor::new(bytes, self.records.options.limits.string_bytes);
@@ -200,7 +201,7 @@ impl Loader {
                 self.state = State::Record;
                 Ok(())
             }
-            // The name of its kind comes first.
+            // Each entry starts with its metadata class ID.
             State::KeyData { left } => {
                 cursor.take(KIND_BYTES).map(|_| self.state = State::ModuleData { left: left - 1 })
             }
@@ -280,7 +281,8 @@ impl Loader {
                 let (name, value) = (cursor.text(buffer)?, cursor.text(other_buffer)?);
                 let (name, value) = (name.bytes(&mut digits), value.bytes(&mut other_digits));
                 if name == b"repl-offset" {
-                    // Replicas that go on from here still have them, and their removal is replicated.
+                    // Keep expired keys: replicas that resume from this offset still have them, so their
+                    // deletion must be replicated.
                     records.options.expired_before_ms = i64::MIN;
                 }
                 if name == ITEM_FIELD.as_bytes() {
@@ -299,7 +301,7 @@ impl Loader {
                 records.counts.functions += 1;
             }
             opcode::OP_MODULE_AUX => {
-                // The module's id, and when it wanted to be loaded.
+                // The module type ID, and the phase in which the module loads this data.
                 let id = cursor.length()?;
                 cursor.length()?;
                 cursor.length()?;
@@ -315,7 +317,7 @@ impl Loader {
             opcode::OP_REDIS_HASH_TEMPLATE if !self.valkey => {
                 self.state = State::TemplateNames { left: self.reader.templates.begin(cursor)? };
             }
-            // No key is exempt from eviction here.
+            // Ignored: this server has no per-key eviction exemption.
             opcode::OP_REDIS_NO_EVICTION if !self.valkey => {}
             opcode::OP_FUNCTION_PRERELEASE => {
                 return Err(Reason::Unsupported("a library of functions of a prerelease of Redis 7").into());
@@ -370,7 +372,8 @@ impl Loader {
         Ok(())
     }
 
-    /// Read what stands behind a stream about it, or store it and leave what comes next to the next step.
+    /// Reads one auxiliary field that extends the preceding stream. If the next record is anything else,
+    /// stores the stream and leaves that record unread.
     fn stream_extras<T: Target>(&mut self, cursor: &mut Cursor<'_>, number: u8, target: &mut T) -> Step<()> {
         let [name_buffer, value_buffer] = &mut self.buffers;
         let (mut digits, mut other_digits) = (itoa::Buffer::new(), itoa::Buffer::new());
@@ -404,7 +407,7 @@ impl Loader {
     fn check(&mut self, cursor: &mut Cursor<'_>) -> Step<()> {
         let stored = cursor.i64()? as u64;
         let computed = self.checksum.value();
-        // 0: it was not computed.
+        // A stored checksum of 0 means that checksums were disabled.
         if stored != 0 && stored != computed {
             return Err(Reason::Checksum { stored, computed }.into());
         }
@@ -413,15 +416,15 @@ impl Loader {
         Ok(())
     }
 
-    /// Whether the image has ended.
+    /// Returns true if the end of the snapshot has been reached.
     pub fn is_finished(&self) -> bool {
         self.state == State::Done && self.envelope.as_ref().is_none_or(|envelope| envelope.frame.is_done())
     }
 
-    /// To be called when no more bytes come.
+    /// Verifies that the snapshot is complete. Call this at the end of the input.
     ///
     /// # Errors
-    /// The image has not ended.
+    /// Fails if the snapshot is truncated.
     pub fn finish(&self) -> Result<(), RdbError> {
         if self.is_finished() {
             return Ok(());
@@ -431,10 +434,10 @@ impl Loader {
         Err(RdbError { offset, reason: Reason::Truncated })
     }
 
-    /// To be called when the image has ended, with the length of the file that is to hold nothing else.
+    /// Verifies that the finished snapshot occupies the entire file of `total_bytes`.
     ///
     /// # Errors
-    /// There is more in it.
+    /// Fails if there is trailing data.
     pub fn check_length(&self, total_bytes: u64) -> Result<(), RdbError> {
         if self.offset() == total_bytes {
             return Ok(());
@@ -443,49 +446,49 @@ impl Loader {
         Err(RdbError { offset: self.offset(), reason })
     }
 
-    /// Whether the image, which has ended, had a checksum.
+    /// Returns true if the finished snapshot had a checksum.
     pub fn has_checksum(&self) -> bool {
         self.has_checksum || self.envelope.as_ref().is_some_and(|envelope| envelope.frame.has_checksum())
     }
 
-    /// Bytes of the image that have been understood.
+    /// Returns the number of input bytes parsed so far.
     pub fn offset(&self) -> u64 {
         self.envelope.as_ref().map_or(self.offset, |envelope| envelope.offset)
     }
 
-    /// What the image held so far.
+    /// Returns the counts of the records loaded so far.
     pub fn counts(&self) -> Counts {
         self.records.counts
     }
 
-    /// The version in the header, and whether it is one of Valkey's; 0 before that has come.
+    /// Returns the RDB version, which is 0 before the header is read, and whether it uses Valkey's numbering.
     pub fn version(&self) -> (u32, bool) {
         (self.version, self.valkey)
     }
 
-    /// What the image says of itself, in order: names and values, such as `redis-ver` or `repl-id`.
+    /// Returns the auxiliary fields in file order, such as `redis-ver` and `repl-id`.
     pub fn aux(&self) -> &[(Vec<u8>, Vec<u8>)] {
         &self.aux
     }
 
-    /// The value of a name in [`aux`](Self::aux).
+    /// Returns the value of the field `name` in [`aux`](Self::aux).
     pub fn aux_value(&self, name: &[u8]) -> Option<&[u8]> {
         self.aux.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_slice())
     }
 
-    /// Take the code of the libraries of functions that have come.
+    /// Takes the source code of the function libraries read so far.
     pub fn take_libraries(&mut self) -> Vec<Vec<u8>> {
         std::mem::take(&mut self.libraries)
     }
 
-    /// Log the module data that was skipped. `source` names the file or the sender.
+    /// Logs the module data that was skipped. `source` names the file or the sender.
     pub fn log_skipped(&self, source: impl std::fmt::Display) {
         for warning in self.skipped.warnings() {
             crate::log_lines::add(&format!("{source}: {warning}"));
         }
     }
 
-    /// Free what was built of a value that will not be completed. The loader is of no use afterwards.
+    /// Frees a partially built value. The loader must not be used afterwards.
     pub fn abandon(&mut self, keyspace: &mut Keyspace) {
         let mut database = keyspace.database_mut(0);
         self.reader.abandon(database.workshop().0);
@@ -498,7 +501,7 @@ impl std::fmt::Debug for Loader {
     }
 }
 
-/// Whether an image of this version is read; `later`: also if it is not known.
+/// Returns true if this RDB version can be loaded. With `later`, unknown newer versions are accepted too.
 pub fn reads_version(version: u32, valkey: bool, later: bool) -> bool {
     versions::is_known(version, valkey) || later && versions::is_later(version, valkey)
 }

@@ -1,9 +1,9 @@
-//! Reading RDB images: pushed in pieces of any size, checked in every detail, built into a keyspace.
+//! A push parser that validates RDB snapshots and loads them into a keyspace, from chunks of any size.
 //!
-//! From the outside in: a [`Loader`] takes the bytes of an image and knows its records; a `ValueReader` reads one value
-//! in steps; a loader for each type builds it from elements, wherever these come from; a `Cursor` reads from the bytes that
-//! are there. What an image claims is never believed before it has come: nothing panics, and memory follows what
-//! was received.
+//! The layers, from the outside in: [`Loader`] parses records, `ValueReader` reads one value in steps, a
+//! loader per type builds the value from its elements regardless of their encoding, and `Cursor` decodes
+//! primitives. The input is untrusted: invalid data never causes a panic, and memory use is proportional to
+//! the bytes received, not to declared lengths.
 
 mod check;
 mod cursor;

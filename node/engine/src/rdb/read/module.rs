@@ -1,13 +1,13 @@
-//! What modules wrote: only they understand it, but everyone sees where it ends.
+//! Skips module data. Only the module can interpret it, but its framing shows where it ends.
 
 use super::cursor::{Cursor, Step};
 use super::error::Reason;
 use super::text::TextBuffer;
 
-/// Bytes that name a kind of data that modules keep of keys.
+/// The length of the ID of a module's key metadata class.
 pub const KIND_BYTES: usize = 4;
 
-/// Pass over a number or a string behind its kind; false: that was the end.
+/// Skips one tagged number or string. Returns false at the end marker.
 pub fn pass_module_part(cursor: &mut Cursor<'_>, buffer: &mut TextBuffer) -> Step<bool> {
     match cursor.length()? {
         0 => return Ok(false),

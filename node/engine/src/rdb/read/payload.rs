@@ -1,4 +1,4 @@
-//! Payloads of DUMP: one value, a version and a checksum.
+//! Parses `DUMP` payloads: one value, a version and a checksum.
 
 use super::cursor::{Cursor, Step};
 use super::error::Reason;
@@ -15,22 +15,22 @@ use crate::rdb::opcode;
 use crate::rdb::stream_extras::{self, STREAM_FIELD};
 use crate::rdb::versions::may_lack_checksum;
 
-/// The longest library of functions: what a compressed one claims to be is allocated.
+/// Maximum size of a function library. It bounds the allocation for a compressed library's declared length.
 const LIBRARY_BYTES_MAX: u64 = 64 << 20;
 
-/// Why a payload can't be restored.
+/// The reason why a payload cannot be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PayloadError {
-    /// It is of a version that is not known, or does not have the checksum that it says.
+    /// The version is unsupported or the checksum does not match.
     Footer,
-    /// It breaks the rules of its type.
+    /// The value is malformed.
     Format,
 }
 
-/// Read the value of a payload, and give it to `store` with what memcached's protocol keeps beside it.
+/// Parses a payload and passes its value and memcached metadata to `store`.
 ///
 /// # Errors
-/// See [`PayloadError`]; nothing has changed then.
+/// See [`PayloadError`]. The keyspace is left unchanged.
 pub fn read_payload<R>(
     payload: &[u8],
     options: &LoadOptions,
@@ -73,7 +73,7 @@ pub fn read_payload<R>(
     }
 }
 
-/// Read what stands behind a string: what memcached's protocol keeps beside it, or nothing.
+/// Reads the optional memcached metadata that follows a string value.
 fn read_item(cursor: &mut Cursor<'_>) -> Option<Item> {
     if cursor.is_at_end() {
         return Some(Item::default());
@@ -89,7 +89,7 @@ fn read_item(cursor: &mut Cursor<'_>) -> Option<Item> {
     cursor.is_at_end().then_some(item)
 }
 
-/// Read what stands behind another value: words about a stream, or nothing.
+/// Reads the optional extra stream fields that follow a non-string value.
 fn read_extras(cursor: &mut Cursor<'_>, buffer: &mut TextBuffer) -> Step<Vec<Vec<u8>>> {
     let mut extras = Vec::new();
     while !cursor.is_at_end() {
@@ -110,7 +110,7 @@ fn add_extras(built: &mut Built<'_>, field: &[u8]) -> Option<()> {
     stream_extras::apply(stream, field)
 }
 
-/// The type of a payload's value. Data of modules may stand before it, which is passed over.
+/// Reads the type of a payload's value, skipping any module metadata before it.
 fn type_of(cursor: &mut Cursor<'_>, buffer: &mut TextBuffer, valkey: bool) -> Step<u8> {
     let number = cursor.byte()?;
     if valkey || number != opcode::OP_REDIS_KEY_META {
@@ -123,7 +123,8 @@ fn type_of(cursor: &mut Cursor<'_>, buffer: &mut TextBuffer, valkey: bool) -> St
     cursor.byte()
 }
 
-/// The code of libraries of functions that stand one after the other; `None` if there is something else.
+/// Parses consecutive function library records and returns their source code. Returns `None` on any other
+/// data.
 pub fn read_libraries(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut cursor = Cursor::new(bytes, LIBRARY_BYTES_MAX);
     let mut buffer = TextBuffer::default();
@@ -136,7 +137,7 @@ pub fn read_libraries(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     Some(libraries)
 }
 
-/// The bytes in front of the footer, and whether its version is one of Valkey's.
+/// Validates the footer. Returns the bytes before it, and whether the version uses Valkey's numbering.
 pub fn check_footer(payload: &[u8], later_versions: bool) -> Option<(&[u8], bool)> {
     let (body, checksum) = payload.split_last_chunk::<{ opcode::CHECKSUM_BYTES }>()?;
     let (value, version) = body.split_last_chunk::<2>()?;

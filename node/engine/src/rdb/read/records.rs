@@ -1,32 +1,32 @@
-//! What becomes of the keys of an image.
+//! Stores the keys of a snapshot in a load target.
 
 use super::error::Reason;
 use super::room::{Built, LoadLimits};
 use crate::keyspace::{Item, Keyspace, NewExpiry, NewValue, ValueType};
 
-/// How an image is to be loaded.
+/// Options for loading a snapshot.
 #[derive(Clone, Debug)]
 pub struct LoadOptions {
     pub limits: LoadLimits,
-    /// Keys and fields whose time is over by this Unix time in milliseconds are left out, as a primary does; a replica,
-    /// which leaves that to its primary, takes `i64::MIN`.
+    /// Keys and hash fields that expired before this Unix time in milliseconds are skipped. A replica passes
+    /// `i64::MIN`, because its primary decides on expiry.
     pub expired_before_ms: i64,
-    /// Versions that are not known are read too, as far as they are understood.
+    /// Accept unknown newer RDB versions, as far as their contents can be parsed.
     pub later_versions: bool,
 }
 
-/// Where the keys of an image go.
+/// The destination of the loaded keys.
 pub trait Target {
-    /// The keyspace that values are built and stored in.
+    /// Returns the keyspace in which values are built and stored.
     fn keyspace(&mut self) -> &mut Keyspace;
 
-    /// The index of the database that stands for this one of the image; `None`: there is none.
+    /// Maps a database index in the snapshot to a local one. Returns `None` if it is out of range.
     fn database(&mut self, index: u64) -> Option<usize> {
         let count = self.keyspace().database_count();
         usize::try_from(index).ok().filter(|index| *index < count)
     }
 
-    /// A key was stored.
+    /// Called after each key is stored.
     fn loaded(&mut self, _key: &Loaded<'_>) {}
 }
 
@@ -42,42 +42,42 @@ pub struct Loaded<'a> {
     pub db: usize,
     pub key: &'a [u8],
     pub value_type: ValueType,
-    /// The number of the type that the image has it as.
+    /// The RDB type code of the value.
     pub number: u8,
     /// Unix time in milliseconds.
     pub expiry_ms: Option<i64>,
 }
 
-/// What an image held.
+/// Counts of the records in a snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Keys that were stored.
     pub keys: u64,
-    /// Those of them that expire.
+    /// Stored keys that have an expiry.
     pub volatile: u64,
-    /// Keys that were left out because their time was over.
+    /// Keys that were skipped because they had expired.
     pub expired: u64,
-    /// Fields of hashes for which the same holds.
+    /// Hash fields that were skipped because they had expired.
     pub expired_fields: u64,
-    /// Keys that were left out because their collections have no members.
+    /// Keys that were skipped because their collections were empty.
     pub empty: u64,
-    /// Libraries of functions.
+    /// Function libraries.
     pub functions: u64,
-    /// Pieces of modules' data, which are left out.
+    /// Module data records, which are skipped.
     pub module_data: u64,
 }
 
-/// What stands before a key and belongs to it.
+/// Attributes of the next key, from the records that precede it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Attributes {
     pub expiry_ms: Option<i64>,
     pub idle_s: Option<u64>,
     pub frequency: Option<u8>,
-    /// What memcached's protocol keeps beside the value.
+    /// The value's memcached metadata.
     pub item: Item,
 }
 
-/// Stores keys, and counts them.
+/// Stores and counts keys.
 #[derive(Debug)]
 pub struct Records {
     pub options: LoadOptions,
@@ -87,10 +87,10 @@ pub struct Records {
 }
 
 impl Records {
-    /// Store a key with its value, or leave it out.
+    /// Stores a key, or skips it if it is empty or expired.
     ///
     /// # Errors
-    /// It was there already.
+    /// Fails if the key already exists.
     #[inline]
     pub fn store<T: Target>(
         &mut self,
@@ -139,7 +139,7 @@ impl Records {
     }
 }
 
-/// What TYPE will say of a value.
+/// Returns the type that `TYPE` reports for a value.
 fn type_of(value: &NewValue<'_>) -> ValueType {
     match value {
         NewValue::Packed { value_type, .. } => *value_type,

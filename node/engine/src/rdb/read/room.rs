@@ -1,34 +1,34 @@
-//! What it takes to build values.
+//! The allocator and limits needed to build values during loading.
 
 use crate::collections::list::Fill;
 use crate::collections::{HashLimits, SetLimits};
 use crate::keyspace::{KeyHasher, Keyspace, NewValue};
 use crate::memory::SlabAllocator;
 
-/// Settings that decide what becomes of the values.
+/// The settings that determine the encoding and maximum size of loaded values.
 #[derive(Clone, Debug)]
 pub struct LoadLimits {
     pub hash: HashLimits,
     pub set: SetLimits,
     pub list: Fill,
     pub zset_entries: usize,
-    /// Bytes of a member.
+    /// Maximum member length for a listpack sorted set.
     pub zset_value_bytes: usize,
-    /// Bytes of a string.
+    /// Maximum length of a string.
     pub string_bytes: u64,
 }
 
-/// Where values are built: the keyspace's memory, and the limits.
+/// The context for building values: the keyspace's allocator and hasher, and the limits.
 pub struct Room<'a> {
     pub slabs: &'a mut SlabAllocator,
     pub hasher: &'a KeyHasher,
     pub limits: &'a LoadLimits,
-    /// Fields whose time is over by this Unix time in milliseconds are left out.
+    /// Hash fields that expired before this Unix time in milliseconds are skipped.
     pub expired_before_ms: i64,
 }
 
 impl<'a> Room<'a> {
-    /// Run `build` with the memory of a keyspace.
+    /// Runs `build` with a context that borrows from `keyspace`.
     pub fn of<T>(
         keyspace: &mut Keyspace,
         limits: &LoadLimits,
@@ -41,12 +41,12 @@ impl<'a> Room<'a> {
     }
 }
 
-/// What was built.
+/// The result of building a value.
 #[derive(Debug)]
 pub enum Built<'a> {
     Value(NewValue<'a>),
-    /// A collection without members, which no key holds.
+    /// An empty collection, which is not stored.
     Empty,
-    /// A hash whose fields' times are all over.
+    /// A hash whose fields have all expired.
     Expired,
 }

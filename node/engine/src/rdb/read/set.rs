@@ -1,4 +1,4 @@
-//! Sets as they are loaded.
+//! Builds sets from RDB data.
 
 use super::distinct::Distinct;
 use super::error::Reason;
@@ -12,14 +12,14 @@ use crate::memory::SlabAllocator;
 
 const DUPLICATE: Reason = Reason::Malformed("a set with two equal members");
 
-/// A set being built.
+/// A set that is being built.
 #[derive(Debug)]
 pub struct SetLoader {
-    /// What OBJECT ENCODING is going to say.
+    /// The encoding that `OBJECT ENCODING` will report.
     encoding: SetEncoding,
-    /// The members while all are integers, in the order in which they came.
+    /// The members in input order, as long as all of them are integers.
     integers: Vec<i64>,
-    /// As a packed set has them, until the set is an object.
+    /// The members in packed form, until the set is converted to an object.
     packed: Vec<u8>,
     count: usize,
     longest: usize,
@@ -42,7 +42,7 @@ impl Default for SetLoader {
 }
 
 impl SetLoader {
-    /// Begin with a set without members.
+    /// Starts a new, empty set.
     pub fn start(&mut self, encoding: SetEncoding) {
         self.encoding = encoding;
         self.integers.clear();
@@ -53,16 +53,16 @@ impl SetLoader {
         self.object = None;
     }
 
-    /// Begin with a set that is to get `count` members.
+    /// Starts a new set that will have `count` members.
     pub fn start_for(&mut self, count: u64, limits: &SetLimits) {
         let is_many = count > limits.intset_entries as u64;
         self.start(if is_many { SetEncoding::HashTable } else { SetEncoding::IntSet });
     }
 
-    /// Add a member; the encoding changes where the limits say so.
+    /// Adds a member, and changes the encoding if a limit is exceeded.
     ///
     /// # Errors
-    /// It is there already.
+    /// Fails on a duplicate member.
     pub fn add(&mut self, room: &mut Room<'_>, text: Text<'_>) -> Result<(), Reason> {
         let mut digits = itoa::Buffer::new();
         let bytes = text.bytes(&mut digits);
@@ -84,16 +84,16 @@ impl SetLoader {
         self.push(room, bytes)
     }
 
-    /// The encoding with one member more than `count`.
+    /// Returns the non-integer encoding for a set of `count + 1` members.
     fn text_encoding(&self, limits: &SetLimits) -> SetEncoding {
         let fits = self.count < limits.listpack_entries && self.longest <= limits.listpack_value_bytes;
         if fits { SetEncoding::ListPack } else { SetEncoding::HashTable }
     }
 
-    /// Add a member, whatever the limits say.
+    /// Adds a member without checking the encoding limits.
     ///
     /// # Errors
-    /// It is there already.
+    /// Fails on a duplicate member.
     pub fn push(&mut self, room: &mut Room<'_>, member: &[u8]) -> Result<(), Reason> {
         self.count += 1;
         if self.object.is_none() {
@@ -112,10 +112,11 @@ impl SetLoader {
         if object.add(room.slabs, member, &room.limits.set) { Ok(()) } else { Err(DUPLICATE) }
     }
 
-    /// Add the integers of a set of them, which is its width, its length (four bytes each) and the integers, in order.
+    /// Adds the members of an intset: the integer width and the count (4 bytes each), then the integers in
+    /// ascending order.
     ///
     /// # Errors
-    /// It breaks one of these rules.
+    /// Fails if the intset is malformed.
     pub fn add_intset(&mut self, set: &[u8]) -> Result<(), Reason> {
         let [a, b, c, d, e, f, g, h, values @ ..] = set else {
             return Err(Reason::Malformed("an integer set shorter than its header"));
@@ -139,10 +140,10 @@ impl SetLoader {
         Ok(())
     }
 
-    /// The set. One that is larger than a listpack may be is a hash table.
+    /// Returns the finished set. It has the `hashtable` encoding if it exceeds the listpack limits.
     ///
     /// # Errors
-    /// It has two equal integers.
+    /// Fails on a duplicate integer.
     pub fn finish(&mut self, room: &mut Room<'_>) -> Result<Built<'_>, Reason> {
         if self.encoding == SetEncoding::IntSet {
             if self.integers.is_empty() {
@@ -189,7 +190,7 @@ impl SetLoader {
         Built::Value(NewValue::Object(Box::new(Object::Set(object))))
     }
 
-    /// Free what was built so far.
+    /// Frees the partially built set.
     pub fn abandon(&mut self, slabs: &mut SlabAllocator) {
         if let Some(mut object) = self.object.take() {
             object.free_step(slabs, usize::MAX);
@@ -197,7 +198,7 @@ impl SetLoader {
     }
 }
 
-/// A hash table with the members of a packed set.
+/// Converts a packed set to a hash table.
 fn object_of(bytes: &[u8], room: &mut Room<'_>) -> SetObject {
     let mut object = SetObject::new(room.hasher, SetEncoding::HashTable);
     packed::elements(&bytes[1..]).for_each(|word| object.insert(room.slabs, word.bytes));

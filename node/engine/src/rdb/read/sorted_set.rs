@@ -1,4 +1,4 @@
-//! Sorted sets as they are loaded.
+//! Builds sorted sets from RDB data.
 
 use super::distinct::Distinct;
 use super::error::Reason;
@@ -12,7 +12,7 @@ use crate::resp::parse_double;
 
 const DUPLICATE: Reason = Reason::Malformed("a sorted set with two equal members");
 
-/// Where a member lies that was gathered, and its score.
+/// A buffered member: its score and its range in the `members` buffer.
 #[derive(Clone, Copy, Debug)]
 struct Gathered {
     score: f64,
@@ -27,20 +27,20 @@ impl Gathered {
     }
 }
 
-/// A sorted set being built.
+/// A sorted set that is being built.
 #[derive(Debug, Default)]
 pub struct SortedSetLoader {
-    /// Members that were gathered, until the set is an object.
+    /// The buffered members, until the set is converted to an object.
     gathered: Vec<Gathered>,
     members: Vec<u8>,
     distinct: Distinct,
-    /// The packed set.
+    /// The output buffer for the packed form.
     packed: Vec<u8>,
     set: Option<SortedSet>,
 }
 
 impl SortedSetLoader {
-    /// Begin with a set without members.
+    /// Starts a new, empty sorted set.
     pub fn start(&mut self) {
         self.gathered.clear();
         self.members.clear();
@@ -48,7 +48,7 @@ impl SortedSetLoader {
         self.set = None;
     }
 
-    /// Begin with a set that is to get `count` members.
+    /// Starts a new sorted set that will have `count` members.
     pub fn start_for(&mut self, count: u64, room: &mut Room<'_>) {
         self.start();
         if count > room.limits.zset_entries as u64 {
@@ -56,10 +56,10 @@ impl SortedSetLoader {
         }
     }
 
-    /// Add a member. With `check_length` one that is too long makes the set a skiplist.
+    /// Adds a member. With `check_length`, a long member switches the encoding to `skiplist`.
     ///
     /// # Errors
-    /// It is there already, or its score is no number.
+    /// Fails on a duplicate member or a NaN score.
     pub fn add(
         &mut self,
         room: &mut Room<'_>,
@@ -111,10 +111,10 @@ impl SortedSetLoader {
         self.set = Some(set);
     }
 
-    /// Add members and scores that follow one another.
+    /// Adds members from alternating members and scores.
     ///
     /// # Errors
-    /// What the words say; a member without a score, a second equal member, or a score that is no number.
+    /// Fails on an error from `words`, a member without a score, a duplicate member or an invalid score.
     pub fn add_all<'t>(
         &mut self,
         room: &mut Room<'_>,
@@ -129,7 +129,7 @@ impl SortedSetLoader {
         Ok(())
     }
 
-    /// The set.
+    /// Returns the finished sorted set.
     pub fn finish(&mut self, room: &mut Room<'_>) -> Built<'_> {
         if self.set.is_none() {
             if self.gathered.is_empty() {
@@ -140,7 +140,7 @@ impl SortedSetLoader {
             self.packed.clear();
             for gathered in &self.gathered {
                 let ScoredMember { score, member } = gathered.of(members);
-                // What Redis's listpack holds has no negative zero.
+                // Normalize negative zero, which a Redis listpack cannot hold.
                 packed::push(&mut self.packed, ScoredMember { score: score + 0.0, member });
             }
             if self.packed.len() <= PACKED_BYTES_MAX {
@@ -155,7 +155,7 @@ impl SortedSetLoader {
         }
     }
 
-    /// Free what was built so far.
+    /// Frees the partially built sorted set.
     pub fn abandon(&mut self, slabs: &mut SlabAllocator) {
         if let Some(mut set) = self.set.take() {
             set.free_step(slabs, usize::MAX);
@@ -163,10 +163,10 @@ impl SortedSetLoader {
     }
 }
 
-/// A score that is written as text.
+/// Parses a score that is stored as a string.
 ///
 /// # Errors
-/// It is no number.
+/// Fails if the string is not a number.
 pub fn score_of(text: Text<'_>) -> Result<f64, Reason> {
     match text {
         Text::Int(value) => Ok(value as f64),

@@ -1,4 +1,4 @@
-//! Streams as they are loaded.
+//! Builds streams from RDB data.
 
 use super::cursor::{Cursor, Step};
 use super::error::Reason;
@@ -9,21 +9,22 @@ use crate::collections::Object;
 use crate::collections::stream::{Claim, ConsumerKey, Group, Memory, Producers, Stream, StreamId};
 use crate::keyspace::NewValue;
 
-/// What later versions of the format have in addition.
+/// The revisions of the stream format. Each adds fields to the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StreamVersion {
     First,
-    /// First id, highest deleted id, number of entries ever added, number of entries that groups have read.
+    /// Adds the first ID, the max deleted ID, the entries-added counter and each group's entries-read
+    /// counter.
     WithCounters,
-    /// When consumers last got something.
+    /// Adds each consumer's active time.
     WithActiveTimes,
-    /// Redis 8.6: what producers have added, so that they can do so again without effect.
+    /// Redis 8.6: adds idempotent-producer state, which deduplicates repeated `XADD` calls.
     WithProducers,
-    /// Redis 8.8: pending entries that consumers have given back.
+    /// Redis 8.8: adds pending entries that consumers have released with `XNACK`.
     WithReleased,
 }
 
-/// What is to be read next.
+/// The parser's state: the item that it expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     Blocks {
@@ -60,7 +61,7 @@ enum Part {
     Done,
 }
 
-/// An entry that a group has pending.
+/// An entry of a group's pending entries list (PEL).
 #[derive(Clone, Copy, Debug)]
 struct PendingEntry {
     id: StreamId,
@@ -68,7 +69,7 @@ struct PendingEntry {
     deliveries: u64,
 }
 
-/// A stream being built.
+/// A stream that is being built.
 #[derive(Debug)]
 pub struct StreamLoader {
     version: StreamVersion,
@@ -79,10 +80,10 @@ pub struct StreamLoader {
     consumers_left: u64,
     producers_left: u64,
     producer: Vec<u8>,
-    /// The group that is read, its name, and what it has pending, in order.
+    /// The current group with its name, and its pending entries in ID order.
     group: Option<(Vec<u8>, Group)>,
     pending: Vec<PendingEntry>,
-    /// How many of these belong to consumers that were read.
+    /// The number of pending entries that have been assigned to a consumer or marked as released.
     claimed: usize,
 }
 
@@ -105,12 +106,12 @@ impl Default for StreamLoader {
 }
 
 impl StreamLoader {
-    /// Begin with a stream of `blocks` blocks.
+    /// Starts a new stream that has `blocks` listpack nodes.
     pub fn start(&mut self, version: StreamVersion, blocks: u64) {
         *self = Self { version, part: Part::Blocks { left: blocks }, ..Self::default() };
     }
 
-    /// Read the next part; true when that was the last one.
+    /// Reads the next item. Returns true when the stream is complete.
     pub fn step(&mut self, cursor: &mut Cursor<'_>, buffers: &mut [TextBuffer; 2]) -> Step<bool> {
         let part = match self.part {
             Part::Blocks { left: 0 } => Part::Counters,
@@ -213,13 +214,13 @@ impl StreamLoader {
         Ok(())
     }
 
-    /// Read what is known of the log, and the number of groups.
+    /// Reads the stream's metadata and returns the number of groups.
     fn counters(&mut self, cursor: &mut Cursor<'_>) -> Step<u64> {
         let len = cursor.length()?;
         let last_id = id_of_lengths(cursor)?;
         let (mut max_deleted_id, mut entries_added) = (StreamId::MIN, len);
         if self.version >= StreamVersion::WithCounters {
-            // The first id follows from the entries.
+            // Skip the first ID, which is derived from the entries.
             id_of_lengths(cursor)?;
             max_deleted_id = id_of_lengths(cursor)?;
             entries_added = cursor.length()?;
@@ -236,13 +237,13 @@ impl StreamLoader {
         Ok(groups)
     }
 
-    /// Read a group up to what it has pending; returns how many entries that are.
+    /// Reads a group's header and returns its number of pending entries.
     fn group_head(&mut self, cursor: &mut Cursor<'_>, buffer: &mut TextBuffer) -> Step<u64> {
         let name = cursor.text(buffer)?.bytes(&mut itoa::Buffer::new()).to_vec();
         let last_id = id_of_lengths(cursor)?;
         let log = &self.stream.log;
         let entries_read = if self.version >= StreamVersion::WithCounters {
-            // -1: it is not known.
+            // -1 means unknown.
             Some(cursor.length()?).filter(|read| *read != u64::MAX)
         } else {
             log.position_of(last_id)
@@ -268,7 +269,7 @@ impl StreamLoader {
         Ok(())
     }
 
-    /// Read a consumer up to what it has pending; returns how many entries that are.
+    /// Reads a consumer's header. Returns the consumer and its number of pending entries.
     fn consumer(&mut self, cursor: &mut Cursor<'_>, buffer: &mut TextBuffer) -> Step<(ConsumerKey, u64)> {
         let mut digits = itoa::Buffer::new();
         let name = cursor.text(buffer)?;
@@ -285,7 +286,7 @@ impl StreamLoader {
         Ok((key, pending))
     }
 
-    /// Read an entry that was given back.
+    /// Reads a pending entry that was released with `XNACK`.
     fn released(&mut self, cursor: &mut Cursor<'_>) -> Step<()> {
         let id = raw_id(cursor)?;
         let deliveries = self.unclaimed(id)?.deliveries;
@@ -303,7 +304,7 @@ impl StreamLoader {
         Ok(())
     }
 
-    /// An entry that the group has pending, and of which it has not been said yet who has it.
+    /// Returns the group's pending entry `id`, which must not have been assigned yet.
     fn unclaimed(&mut self, id: StreamId) -> Result<PendingEntry, Reason> {
         let group = group_of(&mut self.group);
         let Ok(index) = self.pending.binary_search_by_key(&id, |entry| entry.id) else {
@@ -325,7 +326,7 @@ impl StreamLoader {
         Ok(())
     }
 
-    /// The stream.
+    /// Returns the finished stream.
     pub fn finish(&mut self) -> Built<'static> {
         self.pending = Vec::new();
         Built::Value(NewValue::Object(Box::new(Object::Stream(std::mem::take(&mut self.stream)))))
@@ -336,12 +337,12 @@ fn group_of(group: &mut Option<(Vec<u8>, Group)>) -> &mut Group {
     &mut group.as_mut().expect("a group's head is read before its consumers are").1
 }
 
-/// An id as two numbers of any length.
+/// Reads an ID as two length-encoded numbers.
 fn id_of_lengths(cursor: &mut Cursor<'_>) -> Step<StreamId> {
     Ok(StreamId::new(cursor.length()?, cursor.length()?))
 }
 
-/// An id as two numbers of eight bytes.
+/// Reads an ID as two big-endian 64-bit numbers.
 fn raw_id(cursor: &mut Cursor<'_>) -> Step<StreamId> {
     Ok(StreamId::new(cursor.u64_big_endian()?, cursor.u64_big_endian()?))
 }

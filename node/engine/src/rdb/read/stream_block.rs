@@ -1,8 +1,9 @@
-//! A block of a stream, looked at before it is believed.
+//! Validates an untrusted stream node before it is loaded.
 //!
-//! It is a listpack: the number of living and of deleted entries, the names of the entry that the block was made for
-//! (their number, the names, 0), then the entries: flags, the id as two differences to the block's own, the values alone
-//! if the names are those in front, else the number of pairs and the pairs; last the number of the entry's elements.
+//! A node is a listpack. It starts with the master entry: the live and deleted entry counts, the number of
+//! master fields, their names, and 0. Each entry then has its flags, its ID as two deltas from the master ID,
+//! its data, and its element count. The data is only the values if the entry has the master fields, and
+//! otherwise a pair count followed by the pairs.
 
 use super::error::Reason;
 use super::listpack::Listpack;
@@ -17,19 +18,19 @@ const CUT: Reason = Reason::Malformed("a stream node that ends within an entry")
 const NO_NUMBER: Reason = Reason::Malformed("a stream node with a string where a number belongs");
 const COUNT: Reason = Reason::Malformed("a stream node whose entries are not as many as it says");
 
-/// What a block holds.
+/// The entry counts and last ID of a validated node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockSummary {
     pub live: u64,
     pub dead: u64,
-    /// The id of the last entry, deleted or not.
+    /// The ID of the last entry, even if it is deleted.
     pub last_id: StreamId,
 }
 
-/// Look at every element of a block.
+/// Validates every element of a node.
 ///
 /// # Errors
-/// The rule that it breaks.
+/// Returns the first violation of the format.
 pub fn verify(listpack: &[u8], own_id: StreamId) -> Result<BlockSummary, Reason> {
     let mut elements = Listpack::new(listpack)?;
     let live = number(&mut elements)?;
@@ -43,7 +44,7 @@ pub fn verify(listpack: &[u8], own_id: StreamId) -> Result<BlockSummary, Reason>
     loop {
         let start = elements.position();
         let Some(flags) = elements.next() else { break };
-        // The flags are changed in their place, which they fit as long as they take one byte.
+        // The flags are later updated in place, which requires them to be encoded in one byte.
         let Text::Int(flags @ 0..=FLAGS_ALL) = flags? else { return Err(NO_NUMBER) };
         if i64::from(listpack[start]) != flags {
             return Err(Reason::Malformed("a stream node with flags of several bytes"));
@@ -89,7 +90,7 @@ fn integer(elements: &mut Listpack<'_>) -> Result<i64, Reason> {
     }
 }
 
-/// A number of things, below 2^32.
+/// Reads a count, which must be below 2^32.
 fn number(elements: &mut Listpack<'_>) -> Result<usize, Reason> {
     let value = integer(elements)?;
     u32::try_from(value).map(|value| value as usize).map_err(|_| COUNT)

@@ -1,30 +1,30 @@
-//! Strings as an image and the packed structures in it hold them.
+//! RDB strings, as they occur in a snapshot and in its listpacks and ziplists.
 
 use itoa::Buffer;
 
 use crate::resp::parse_i64;
 
-/// Digits of the longest 64-bit integer, its sign included.
+/// Maximum length of a 64-bit integer in decimal, including the sign.
 const INTEGER_BYTES_MAX: usize = 20;
 
-/// A string, or the integer that it is written as.
+/// A string, stored either as bytes or in an integer encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Text<'a> {
     Bytes(&'a [u8]),
     Int(i64),
 }
 
-/// Where a string lies that was compressed.
+/// A reusable buffer for decompressed strings.
 #[derive(Debug, Default)]
 pub struct TextBuffer {
     pub(super) unpacked: Vec<u8>,
 }
 
-/// A buffer that has grown beyond this is given back when it is not needed.
+/// A buffer whose capacity exceeds this size is freed after use.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
 impl TextBuffer {
-    /// Give back what an unusually long string took.
+    /// Frees the buffer if an unusually long string has enlarged it.
     pub fn shrink(&mut self) {
         if self.unpacked.capacity() > KEPT_BYTES_MAX {
             self.unpacked = Vec::new();
@@ -33,14 +33,16 @@ impl TextBuffer {
 }
 
 impl<'a> Text<'a> {
-    /// The string of `length` bytes that follows `head_bytes` bytes of encoding in `body`, and the bytes of both.
+    /// Decodes a string of `length` bytes after a header of `head_bytes` in `body`. Returns it with the total
+    /// size.
     #[inline]
     pub(super) fn string_in(body: &'a [u8], head_bytes: usize, length: usize) -> Option<(Self, usize)> {
         let end = head_bytes.checked_add(length)?;
         Some((Self::Bytes(body.get(head_bytes..end)?), end))
     }
 
-    /// The signed integer of so many bytes that follows one byte of encoding in `body`, and the bytes of both.
+    /// Decodes a signed integer of width `bytes` after a 1-byte header in `body`. Returns it with the total
+    /// size.
     #[inline]
     pub(super) fn integer_in(body: &'a [u8], bytes: usize) -> Option<(Self, usize)> {
         let mut wide = [0; 8];
@@ -48,7 +50,7 @@ impl<'a> Text<'a> {
         Some((Self::Int(i64::from_le_bytes(wide) >> (64 - 8 * bytes)), 1 + bytes))
     }
 
-    /// The string's bytes; the digits of an integer are written to `digits`.
+    /// Returns the string's bytes. An integer is formatted into `digits`.
     #[inline]
     pub fn bytes<'b>(&self, digits: &'b mut Buffer) -> &'b [u8]
     where
@@ -60,7 +62,7 @@ impl<'a> Text<'a> {
         }
     }
 
-    /// The integer whose canonical form the string is.
+    /// Returns the integer value if the string is an integer in canonical form.
     #[inline]
     pub fn integer(&self) -> Option<i64> {
         match self {

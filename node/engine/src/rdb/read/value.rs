@@ -1,4 +1,4 @@
-//! One value of any type, read in as many steps as its elements need.
+//! Reads a value of any type incrementally, one element per step.
 
 mod template;
 
@@ -20,24 +20,24 @@ use crate::rdb::opcode;
 use crate::rdb::versions::foreign_type;
 use template::{Names, Templates};
 
-/// What stands where a score's length does in the oldest form, for scores without digits.
+/// In the oldest sorted set format, these length bytes stand for NaN and the infinities.
 const SCORE_NAN: u8 = 253;
 const SCORE_INFINITY: u8 = 254;
 const SCORE_NEGATIVE_INFINITY: u8 = 255;
 
-/// How a value is written. What is a count has as many elements behind it; a blob is one string.
+/// The serialized layout of a value: either a count followed by that many elements, or a single string blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shape {
     List,
     ListZiplist,
-    /// A count of nodes, each a ziplist.
+    /// A node count, then one ziplist per node.
     ListOfZiplists,
-    /// A count of nodes, each a number that says whether it is one element or a listpack, and the string.
+    /// A node count, then each node's container type (plain element or listpack) and its string.
     ListOfNodes,
     Set,
     SetIntset,
     SetListpack,
-    /// Scores as text.
+    /// Scores are stored as text.
     SortedSetText,
     SortedSet,
     SortedSetZiplist,
@@ -46,18 +46,20 @@ enum Shape {
     HashZipmap,
     HashZiplist,
     HashListpack,
-    /// Valkey's: a time behind each value.
+    /// Valkey's format: an expiry follows each value.
     HashWithTimes,
-    /// Redis's: a time before each name; relative to the least one, which stands in front, unless that is absent.
+    /// Redis's format: an expiry precedes each name. With `has_least`, it is relative to the minimum expiry
+    /// in the header.
     HashWithRelativeTimes {
         has_least: bool,
     },
-    /// A listpack of names, values and times; the least time in front says nothing new.
+    /// A listpack of name, value and expiry triples. The minimum expiry in the header is redundant.
     HashListpackWithTimes {
         has_least: bool,
     },
-    /// Redis's: values without names, which a template has: one of the image, or one of its own in front. The values are
-    /// strings, or a listpack behind the template's number.
+    /// Redis's format: only the values, with the field names in a template. The template is inline (`own`) or
+    /// defined earlier in the file. The values are separate strings, or a listpack that starts with the
+    /// template ID (`packed`).
     HashOfTemplate {
         packed: bool,
         own: bool,
@@ -124,10 +126,10 @@ impl Shape {
     }
 }
 
-/// What is to be read next.
+/// The parser's state: the item that it expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
-    /// The count, or all there is.
+    /// The element count, or the entire value if it is a blob.
     Head,
     Elements {
         left: u64,
@@ -135,14 +137,14 @@ enum Part {
     Done,
 }
 
-/// Reads values other than strings one after the other.
+/// Reads non-string values. One reader is reused for consecutive values.
 #[derive(Debug)]
 pub struct ValueReader {
     shape: Shape,
     part: Part,
-    /// The least time in a hash's fields.
+    /// The minimum field expiry of the current hash.
     least_ms: i64,
-    /// Templates of the image, and the names of the hash that is read.
+    /// The snapshot's hash templates, and the field names of the current hash.
     pub templates: Templates,
     names: Names,
     buffers: [TextBuffer; 2],
@@ -172,17 +174,19 @@ impl Default for ValueReader {
 }
 
 impl ValueReader {
-    /// Begin with a value of this type. `valkey` says whose numbers of types are meant, where Redis and Valkey differ.
+    /// Starts a value with type code `number`. `valkey` selects Valkey's type codes where they differ from
+    /// Redis's.
     ///
     /// # Errors
-    /// There is no such type, or it can't be loaded.
+    /// Fails if the type is unknown or unsupported.
     pub fn start(&mut self, number: u8, valkey: bool) -> Result<(), Reason> {
         self.shape = Shape::of(number, valkey)?;
         self.part = Part::Head;
         Ok(())
     }
 
-    /// Read the next part; true when that was the last one. A step that was stopped for more bytes has changed nothing.
+    /// Reads the next item. Returns true when the value is complete. A step that needs more input has no
+    /// effect.
     pub fn step(&mut self, cursor: &mut Cursor<'_>, room: &mut Room<'_>) -> Step<bool> {
         match self.part {
             Part::Head => self.head(cursor, room)?,
@@ -200,7 +204,7 @@ impl ValueReader {
         Ok(self.part == Part::Done)
     }
 
-    /// Read the count of the elements, or the blob.
+    /// Reads the element count, or the blob.
     fn head(&mut self, cursor: &mut Cursor<'_>, room: &mut Room<'_>) -> Step<()> {
         if let Shape::HashOfTemplate { packed, own } = self.shape {
             return self.head_of_template(cursor, room, packed, own);
@@ -284,7 +288,7 @@ impl ValueReader {
         Ok(())
     }
 
-    /// Read an element; `left` are still to come with it.
+    /// Reads one element. `left` is the number of remaining elements, including this one.
     fn element(&mut self, cursor: &mut Cursor<'_>, room: &mut Room<'_>, left: u64) -> Step<()> {
         let [buffer, other_buffer] = &mut self.buffers;
         match self.shape {
@@ -344,10 +348,10 @@ impl ValueReader {
         Ok(())
     }
 
-    /// The value, when the last step said that it is complete.
+    /// Returns the value after [`Self::step`] has reported that it is complete.
     ///
     /// # Errors
-    /// It breaks a rule that only shows at its end.
+    /// Fails on a violation that can only be detected at the end, such as duplicate integers in a set.
     pub fn finish(&mut self, room: &mut Room<'_>) -> Result<Built<'_>, Reason> {
         self.buffers.iter_mut().for_each(TextBuffer::shrink);
         match self.shape {
@@ -363,12 +367,12 @@ impl ValueReader {
         }
     }
 
-    /// Fields of the last value that were left out, because their time was over.
+    /// Takes the number of fields of the last hash that were skipped because they had expired.
     pub fn take_expired_fields(&mut self) -> u64 {
         std::mem::take(&mut self.hash.expired)
     }
 
-    /// Free what was built of a value that will not be completed.
+    /// Frees a partially built value.
     pub fn abandon(&mut self, slabs: &mut SlabAllocator) {
         self.part = Part::Done;
         self.list.abandon(slabs);
@@ -379,7 +383,7 @@ impl ValueReader {
     }
 }
 
-/// What a string becomes: an integer if it is one in canonical form.
+/// Converts a string to a value, which is an integer if the string is one in canonical form.
 #[inline]
 pub fn string_value<'t>(text: Text<'t>) -> NewValue<'t> {
     match (text.integer(), text) {
@@ -388,7 +392,8 @@ pub fn string_value<'t>(text: Text<'t>) -> NewValue<'t> {
     }
 }
 
-/// A score of the oldest form: digits behind their number, which also stands for infinity.
+/// Reads a score in the oldest format: a length byte and digits. Special length bytes stand for NaN and the
+/// infinities.
 fn text_score(cursor: &mut Cursor<'_>) -> Step<f64> {
     match cursor.byte()? {
         SCORE_NAN => Ok(f64::NAN),

@@ -1,12 +1,13 @@
-//! Ziplists and zipmaps: what held small collections before listpacks did (Redis 6 and older).
+//! Validating parsers for ziplists and zipmaps, the encodings of small collections before listpacks (Redis 6
+//! and older).
 //!
-//! A ziplist is its length in bytes and the place of its last entry (four bytes each, the lowest first), the number of
-//! entries (two; `0xffff` when it is not known), the entries, `0xff`. An entry is the length of the one before it (one
-//! byte, or `0xfe` and four), its encoding and its bytes.
+//! A ziplist consists of its total size and the offset of its last entry (4 bytes each, little-endian), the
+//! entry count (2 bytes, `0xffff` if unknown), the entries, and `0xff`. An entry consists of the previous
+//! entry's length (1 byte, or `0xfe` and 4 bytes), its encoding and its data.
 //!
-//! A zipmap is the number of pairs (one byte; 254 and more when it is not known), the pairs, `0xff`. A pair is the
-//! name's length (one byte, or `0xfe` and four), the name, the value's length, the number of unused bytes behind the
-//! value, the value, and these.
+//! A zipmap consists of the pair count (1 byte, 254 or more if unknown), the pairs, and `0xff`. A pair
+//! consists of the name's length (1 byte, or `0xfe` and 4 bytes), the name, the value's length, the number of
+//! padding bytes, the value, and the padding.
 
 use super::error::Reason;
 use super::text::Text;
@@ -19,23 +20,23 @@ const COUNT_UNKNOWN: u16 = u16::MAX;
 const CUT: Reason = Reason::Malformed("a ziplist entry that reaches beyond its ziplist");
 const MAP_CUT: Reason = Reason::Malformed("a zipmap entry that reaches beyond its zipmap");
 
-/// The entries of a ziplist in order; ends with an error where the ziplist breaks its rules.
+/// An iterator over a ziplist's entries. It yields an error where the ziplist is malformed.
 #[derive(Clone, Debug)]
 pub struct Ziplist<'a> {
     list: &'a [u8],
     at: usize,
-    /// Bytes of the entry before.
+    /// The size of the previous entry.
     previous_bytes: usize,
     previous_at: usize,
-    /// Entries that are still to come, if the header says so.
+    /// The number of remaining entries, if the header has a count.
     left: Option<u16>,
 }
 
 impl<'a> Ziplist<'a> {
-    /// The ziplist that fills `list`.
+    /// Parses the header of the ziplist that occupies all of `list`.
     ///
     /// # Errors
-    /// Header or end are wrong.
+    /// Fails if the header or the terminator is invalid.
     pub fn new(list: &'a [u8]) -> Result<Self, Reason> {
         let [a, b, c, d, _, _, _, _, low, high, ..] = *list else {
             return Err(Reason::Malformed("a ziplist shorter than its header"));
@@ -93,7 +94,7 @@ impl<'a> Iterator for Ziplist<'a> {
     }
 }
 
-/// A length of one or five bytes, and how many.
+/// Decodes a 1- or 5-byte length. Returns the length and its encoded size.
 fn read_length(body: &[u8]) -> Option<(usize, usize)> {
     match *body.first()? {
         END => None,
@@ -102,7 +103,7 @@ fn read_length(body: &[u8]) -> Option<(usize, usize)> {
     }
 }
 
-/// The value at the start of `body`, and the bytes of its encoding and itself.
+/// Decodes the value at the start of `body`. Returns it with the size of its encoding and data.
 fn encoded(body: &[u8]) -> Option<(Text<'_>, usize)> {
     let head = *body.first()?;
     let string = |head_bytes, length| Text::string_in(body, head_bytes, length);
@@ -121,19 +122,20 @@ fn encoded(body: &[u8]) -> Option<(Text<'_>, usize)> {
     }
 }
 
-/// Names and values of a zipmap by turns; ends with an error where the zipmap breaks its rules.
+/// An iterator over a zipmap's alternating names and values. It yields an error where the zipmap is
+/// malformed.
 #[derive(Clone, Debug)]
 pub struct Zipmap<'a> {
-    /// What is left, without the end.
+    /// The unread bytes, without the terminator.
     rest: &'a [u8],
     is_value: bool,
 }
 
 impl<'a> Zipmap<'a> {
-    /// The zipmap that fills `map`.
+    /// Wraps the zipmap that occupies all of `map`.
     ///
     /// # Errors
-    /// It has no end.
+    /// Fails if the terminator is missing.
     pub fn new(map: &'a [u8]) -> Result<Self, Reason> {
         match map {
             [_, rest @ .., END] => Ok(Self { rest, is_value: false }),

@@ -1,25 +1,25 @@
-//! Why an image can't be cut into its keys.
+//! Errors from splitting a snapshot into keys.
 
 use std::fmt;
 
 use crate::rdb::versions::KNOWN_VERSIONS;
 
-/// Why an image can't be cut into its keys.
+/// The reason why a snapshot cannot be split into keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SplitError {
-    /// It does not begin as an image does.
+    /// The data does not start with an RDB header.
     NoImage,
-    /// Its version is too new or too old.
+    /// The RDB version is not supported.
     Version(u16),
-    /// A type of values that is not known.
+    /// An unknown value type.
     Type(u8),
-    /// A value of a type that a cluster does not have; the description names the key and the type.
+    /// A value of a type that pycluster does not support. The description names the key and the type.
     Unsupported(String),
-    /// Bytes that make no sense here.
+    /// Malformed data, with a description of the problem.
     Malformed(&'static str),
-    /// A value that is too long for one command.
+    /// A value that is too large for a single `RESTORE` command.
     ValueTooLong { key: Vec<u8> },
-    /// Some byte is not what was sent.
+    /// The stored checksum does not match the data.
     Checksum,
 }
 

@@ -1,13 +1,14 @@
-//! How far a value goes, found out as its bytes come.
+//! Finds the end of a serialized value incrementally, without decoding it.
 
 use super::error::SplitError;
 use super::shape::Item;
 use crate::rdb::opcode;
 
-/// From this number on, a score of the oldest form has no digits.
+/// In the oldest sorted set format, a length byte of this value or more stands for NaN or an infinity, and no
+/// digits follow.
 const SCORE_WITHOUT_DIGITS: u8 = 253;
 
-/// Kinds of a module's parts.
+/// The opcodes within module data.
 const PART_END: u64 = 0;
 const PART_SIGNED: u64 = 1;
 const PART_UNSIGNED: u64 = 2;
@@ -15,7 +16,7 @@ const PART_FLOAT: u64 = 3;
 const PART_DOUBLE: u64 = 4;
 const PART_TEXT: u64 = 5;
 
-/// Items that are being passed, so many times more.
+/// A stack frame: a sequence of items, the index of the next one, and the number of remaining repetitions.
 #[derive(Debug)]
 struct Frame {
     items: &'static [Item],
@@ -23,35 +24,37 @@ struct Frame {
     left: u64,
 }
 
-/// Passes over values, whatever the pieces they come in.
+/// Skips over a value whose bytes arrive in chunks of any size.
 #[derive(Debug, Default)]
 pub struct Extent {
     frames: Vec<Frame>,
-    /// Bytes to pass before the next item.
+    /// The number of bytes to skip before the next item.
     skip: u64,
 }
 
-/// What was found at the beginning of some bytes: how many it takes, and a number; `None`: more bytes are needed.
+/// The result of decoding a prefix: its size in bytes and its numeric value, or `None` if more input is
+/// needed.
 type Found = Result<Option<(usize, u64)>, SplitError>;
 
 impl Extent {
-    /// Begin with something that consists of these items.
+    /// Starts skipping a value that consists of `items`.
     pub fn start(&mut self, items: &'static [Item]) {
         self.start_many(items, 1);
     }
 
-    /// Begin with something that consists of these items so many times, at least once.
+    /// Starts skipping `left` repetitions of `items`. There must be at least one.
     pub fn start_many(&mut self, items: &'static [Item], left: u64) {
         self.frames.clear();
         self.frames.push(Frame { items, next: 0, left });
         self.skip = 0;
     }
 
-    /// Go on at the beginning of `bytes`: how many of them were passed, and whether that was the end. What was not
-    /// passed, less than twenty bytes unless it was the end, has to be there again when more is.
+    /// Continues at the start of `bytes`. Returns the number of bytes consumed, and whether the value has
+    /// ended. If it has not, fewer than 20 bytes remain unconsumed, and they must be passed again with the
+    /// next chunk.
     ///
     /// # Errors
-    /// The bytes make no sense.
+    /// Fails if the data is malformed.
     pub fn advance(&mut self, bytes: &[u8]) -> Result<(usize, bool), SplitError> {
         let mut at = 0;
         loop {
@@ -96,7 +99,7 @@ impl Extent {
                 }
                 Item::ModuleParts => {
                     if let Some(part) = module_part(number)? {
-                        // The number of the next part, or the end, comes behind this one.
+                        // Repeat this item: the next module opcode, or the end marker, follows.
                         frame.next -= 1;
                         self.frames.push(Frame { items: part, next: 0, left: 1 });
                     }
@@ -118,10 +121,10 @@ fn module_part(kind: u64) -> Result<Option<&'static [Item]>, SplitError> {
     }))
 }
 
-/// A number in the form of a length.
+/// Decodes a number in the RDB length encoding.
 ///
 /// # Errors
-/// It is none.
+/// Fails if the encoding is invalid.
 pub fn length(bytes: &[u8]) -> Found {
     let Some(&first) = bytes.first() else {
         return Ok(None);
@@ -138,10 +141,10 @@ pub fn length(bytes: &[u8]) -> Found {
     }
 }
 
-/// What stands before a string's bytes: how long that is, and how many bytes follow.
+/// Decodes a string's header. Returns the size of the header and of the data that follows it.
 ///
 /// # Errors
-/// It is none.
+/// Fails if the encoding is invalid.
 pub fn text_head(bytes: &[u8]) -> Found {
     match bytes.first() {
         Some(&opcode::STRING_INT8) => Ok(Some((1, 1))),

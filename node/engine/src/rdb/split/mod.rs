@@ -1,8 +1,8 @@
-//! Cutting an image into its keys, each with its value as DUMP would give it.
+//! Splits an RDB snapshot into keys, each with its value as a `DUMP` payload.
 //!
-//! An image of another server is moved into a cluster key by key. A value's bytes are the same in an image and in a
-//! payload, so nothing is decoded: one pass finds where each value ends, in pieces of any size, with the memory of one
-//! value. Whether a value makes sense is for RESTORE to say.
+//! This is used to import another server's snapshot into a cluster key by key. A value has the same bytes in
+//! a snapshot and in a payload, so nothing is decoded. A single pass over chunks of any size finds where each
+//! value ends, and holds one value in memory at a time. `RESTORE` validates the values.
 
 mod error;
 mod extent;
@@ -19,19 +19,19 @@ use extent::{Extent, length, text_head};
 use shape::{Shape, shape_of};
 use template::Templates;
 
-/// The longest payload: RESTORE takes no longer argument.
+/// Maximum payload size, which is the longest argument that `RESTORE` accepts.
 const PAYLOAD_BYTES_MAX: usize = 512 << 20;
-/// Versions before it have no checksum.
+/// The first RDB version that has a checksum.
 const CHECKSUM_VERSION_MIN: u16 = 5;
 
-/// A key of an image.
+/// One key of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub db: u64,
     pub key: Vec<u8>,
     /// Unix time in milliseconds.
     pub expiry_ms: Option<i64>,
-    /// What RESTORE takes.
+    /// The payload for `RESTORE`.
     pub payload: Vec<u8>,
 }
 
@@ -39,27 +39,27 @@ pub struct Record {
 enum State {
     Header,
     Opcode,
-    /// Something between keys that is left out.
+    /// A non-key record, which is skipped.
     Aside,
-    /// Names of fields that hashes share.
+    /// A hash template.
     Template,
-    /// The code of a function library.
+    /// The source code of a function library.
     Library,
     Key {
         number: u8,
     },
-    /// The number of the template of a hash whose values follow.
+    /// The template ID of a hash whose values follow.
     TemplateNumber,
     Value,
     Checksum,
     Done,
 }
 
-/// Cuts one image.
+/// An incremental splitter for one snapshot.
 #[derive(Debug)]
 pub struct Splitter {
     state: State,
-    /// Bytes that came and were not passed yet, from `at` on.
+    /// Buffered input. The bytes from `at` onwards are not consumed yet.
     pending: Vec<u8>,
     at: usize,
     crc: Crc,
@@ -70,8 +70,8 @@ pub struct Splitter {
     expiry_ms: Option<i64>,
     key: Vec<u8>,
     payload: Vec<u8>,
-    /// The field in front of the key that says what memcached's protocol keeps beside the value: it stands behind that in a
-    /// payload.
+    /// The auxiliary field with the next key's memcached metadata. It precedes the key in a snapshot, but
+    /// follows the value in a payload.
     item: Vec<u8>,
     templates: Templates,
     functions: u64,
@@ -79,7 +79,7 @@ pub struct Splitter {
     skipped: SkippedModuleData,
 }
 
-/// The checksum, and how far in `pending` it goes.
+/// The running checksum, and the offset in `pending` that it covers.
 #[derive(Default)]
 struct Crc {
     sum: Crc64,
@@ -116,11 +116,11 @@ impl Default for Splitter {
 }
 
 impl Splitter {
-    /// Take the image's next bytes, in pieces of any size; keys that are complete are put into `records`. True when the
-    /// image has ended.
+    /// Consumes the next chunk, which may have any size, and appends the completed keys to `records`. Returns
+    /// true when the snapshot has ended.
     ///
     /// # Errors
-    /// It can't be cut: nothing more can be fed.
+    /// Fails if the snapshot is invalid or unsupported. The splitter must not be fed again.
     pub fn feed(&mut self, bytes: &[u8], records: &mut Vec<Record>) -> Result<bool, SplitError> {
         self.libraries.clear();
         self.pending.extend_from_slice(bytes);
@@ -131,27 +131,27 @@ impl Splitter {
         Ok(self.state == State::Done)
     }
 
-    /// What was fed behind the end.
+    /// Takes the bytes that were fed after the end of the snapshot.
     pub fn take_rest(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.pending)
     }
 
-    /// The number of function libraries so far.
+    /// Returns the number of function libraries so far.
     pub fn functions(&self) -> u64 {
         self.functions
     }
 
-    /// The code of the function libraries that the last call of [`feed`](Self::feed) has completed.
+    /// Returns the source code of the function libraries completed by the last call to [`feed`](Self::feed).
     pub fn libraries(&self) -> &[Vec<u8>] {
         &self.libraries
     }
 
-    /// Warnings about the module data that was skipped so far.
+    /// Returns warnings about the module data skipped so far.
     pub fn warnings(&self) -> Vec<String> {
         self.skipped.warnings()
     }
 
-    /// Pass the next part; false when more bytes are needed.
+    /// Consumes the next item. Returns false if more input is needed.
     fn step(&mut self, records: &mut Vec<Record>) -> Result<bool, SplitError> {
         match self.state {
             State::Header => self.header(),
@@ -265,10 +265,10 @@ impl Splitter {
         Ok(true)
     }
 
-    /// The length of the auxiliary field that comes next, if it is one that belongs to a value; 0 for all others, and `None` if
-    /// more bytes are needed.
+    /// Returns the length of the next auxiliary field if it holds memcached metadata, 0 for any other field,
+    /// or `None` if more input is needed.
     fn item_field(&self) -> Option<usize> {
-        // Opcode and length of the name, the name, length of the text: all lengths are short.
+        // The opcode, the name's length, the name and the value's length. Both lengths fit in one byte.
         const HEAD_BYTES: usize = 2 + ITEM_FIELD.len() + 1;
         let bytes = &self.pending[self.at..];
         let name = &bytes[bytes.len().min(2)..bytes.len().min(HEAD_BYTES - 1)];
@@ -367,7 +367,7 @@ impl Splitter {
         Ok(true)
     }
 
-    /// Pass over a part of what is to be kept; whether that was the end.
+    /// Copies the available bytes of the current item to `payload`. Returns true when the item is complete.
     fn pass_to_payload(&mut self) -> Result<bool, SplitError> {
         let bytes = &self.pending[self.at..];
         let (passed, done) = self.extent.advance(bytes)?;
@@ -404,7 +404,7 @@ impl Splitter {
         let Some(stored) = self.take(opcode::CHECKSUM_BYTES) else {
             return Ok(false);
         };
-        // Zero says that the sender did not count.
+        // A zero checksum means that the sender did not compute one.
         if stored != [0; opcode::CHECKSUM_BYTES] && stored != sum.to_le_bytes() {
             return Err(SplitError::Checksum);
         }
@@ -424,7 +424,7 @@ impl Splitter {
     }
 }
 
-/// A string of which the head and the body are there.
+/// Decodes a complete string from its header and data.
 fn text(head: &[u8], body: &[u8]) -> Result<Vec<u8>, SplitError> {
     let number = match (head[0], body) {
         (opcode::STRING_INT8, &[byte]) => i32::from(byte as i8),

@@ -1,24 +1,24 @@
-//! How values are written: enough to know where one ends, without reading what it says.
+//! The serialized layout of each RDB type, in just enough detail to find where a value ends.
 
 use crate::rdb::opcode;
 use crate::rdb::versions::foreign_type;
 
-/// A part of what a type's values consist of.
+/// One element of a serialized layout.
 #[derive(Debug)]
 pub enum Item {
     /// A string in any encoding.
     Text,
-    /// A number in the form of a length.
+    /// A number in the RDB length encoding.
     Length,
-    /// So many bytes.
+    /// A fixed number of bytes.
     Bytes(u64),
-    /// A score as text behind its number of bytes, with numbers of their own for what has no digits.
+    /// A score as a length byte and digits. Special length bytes stand for NaN and the infinities.
     ScoreText,
-    /// A count, and these items so often.
+    /// A count, followed by that many repetitions of these items.
     Counted(&'static [Item]),
-    /// These items once.
+    /// These items, once.
     All(&'static [Item]),
-    /// Parts of a module's data, each behind the number of its kind, up to number 0.
+    /// Module data: a sequence of items that each start with an opcode, terminated by opcode 0.
     ModuleParts,
 }
 
@@ -48,21 +48,22 @@ static HASH_WITH_TIMES_FIRST: &[Item] = &[Counted(&[Length, Text, Text])];
 static HASH_WITH_RELATIVE_TIMES: &[Item] = &[Bytes(8), Counted(&[Length, Text, Text])];
 static HASH_LISTPACK_WITH_TIMES: &[Item] = &[Bytes(8), Text];
 
-/// Of a pending entry: its id, when it was delivered, and how often.
+/// Pending entries, each with its ID, delivery time and delivery count.
 const PENDING: Item = Counted(&[Bytes(16), Bytes(8), Length]);
-/// Ids of pending entries.
+/// The IDs of pending entries.
 const PENDING_IDS: Item = Counted(&[Bytes(16)]);
-/// A consumer with the time when it was last seen.
+/// Consumers, each with its name, seen time and pending IDs.
 const CONSUMER: Item = Counted(&[Text, Bytes(8), PENDING_IDS]);
-/// The same with the time when it was last given something.
+/// Like `CONSUMER`, with the active time too.
 const CONSUMER_2: Item = Counted(&[Text, Bytes(16), PENDING_IDS]);
-/// A group's name, its last id, and how many entries it has read.
+/// A group's name, last delivered ID and entries-read counter.
 const GROUP_HEAD: Item = All(&[Text, Length, Length, Length]);
-/// Nodes with their ids, the number of entries, and the last id.
+/// The nodes with their master IDs, the entry count and the last ID.
 const ENTRIES: Item = All(&[Counted(&[Text, Text]), Length, Length, Length]);
-/// The first id, the highest deleted one, and the number of all entries ever.
+/// The first ID, the max deleted ID and the entries-added counter.
 const COUNTERS: Item = All(&[Length, Length, Length, Length, Length]);
-/// For how long and for how many entries producers are known; each with what it has added; two totals.
+/// Idempotent-producer state: the retention duration and size, each producer with its entries, and two
+/// counters.
 const PRODUCERS: Item =
     All(&[Length, Length, Counted(&[Text, Counted(&[Text, Length, Length])]), Length, Length]);
 
@@ -70,21 +71,21 @@ static STREAM: &[Item] = &[ENTRIES, Counted(&[Text, Length, Length, PENDING, CON
 static STREAM_2: &[Item] = &[ENTRIES, COUNTERS, Counted(&[GROUP_HEAD, PENDING, CONSUMER])];
 static STREAM_3: &[Item] = &[ENTRIES, COUNTERS, Counted(&[GROUP_HEAD, PENDING, CONSUMER_2])];
 static STREAM_4: &[Item] = &[ENTRIES, COUNTERS, Counted(&[GROUP_HEAD, PENDING, CONSUMER_2]), PRODUCERS];
-/// With the entries that consumers have given back.
+/// Adds the entries that consumers have released with `XNACK`.
 static STREAM_5: &[Item] =
     &[ENTRIES, COUNTERS, Counted(&[GROUP_HEAD, PENDING, CONSUMER_2, PENDING_IDS]), PRODUCERS];
 
-/// What is known of a type.
+/// The layout of a known type.
 #[derive(Clone, Copy, Debug)]
 pub enum Shape {
-    /// Its values consist of these.
+    /// Values consist of these items.
     Items(&'static [Item]),
-    /// There is no such type here.
+    /// The type exists in other servers but is not supported here.
     Foreign,
 }
 
-/// The parts of a value of this type; `None`: no server has it. `valkey` says whose numbers of types are meant, where
-/// Redis and Valkey differ.
+/// Returns the layout for type code `number`, or `None` if it is unknown. `valkey` selects Valkey's type
+/// codes where they differ from Redis's.
 pub fn shape_of(number: u8, valkey: bool) -> Option<Shape> {
     Some(Shape::Items(match number {
         opcode::TYPE_STRING
@@ -112,7 +113,7 @@ pub fn shape_of(number: u8, valkey: bool) -> Option<Shape> {
         opcode::TYPE_REDIS_STREAM_4 if !valkey => STREAM_4,
         opcode::TYPE_REDIS_STREAM_5 if !valkey => STREAM_5,
         opcode::TYPE_REDIS_HASH_TEMPLATE_LISTPACK_REF if !valkey => TEXT,
-        // The number of its template, which says how many values follow.
+        // The splitter reads the template ID itself, because the template determines the number of values.
         opcode::TYPE_REDIS_HASH_TEMPLATE_REF if !valkey => NOTHING,
         opcode::TYPE_MODULE_PRERELEASE | opcode::TYPE_MODULE => return Some(Shape::Foreign),
         number => return foreign_type(number, valkey).map(|_| Shape::Foreign),

@@ -1,4 +1,5 @@
-//! Hashes whose names of fields stand in a template of the image, as the payloads that DUMP gives: with their names.
+//! Converts hashes that reference a snapshot's template into `DUMP` payloads, which have the field names
+//! inline.
 
 use std::collections::BTreeMap;
 
@@ -8,20 +9,20 @@ use super::text;
 use crate::rdb::opcode;
 use crate::rdb::read::Listpack;
 
-/// The templates of an image.
+/// A snapshot's hash templates.
 #[derive(Debug, Default)]
 pub struct Templates {
-    /// By their numbers: how many names there are, and these as they stand in the image, their count in front.
+    /// For each template ID, the field count and the serialized names, including their count prefix.
     names: BTreeMap<u64, (u64, Vec<u8>)>,
 }
 
 const CUT: SplitError = SplitError::Malformed("a hash whose template is not whole");
 
 impl Templates {
-    /// Add a template as it stands in the image.
+    /// Adds a template from its serialized bytes.
     ///
     /// # Errors
-    /// It has no fields.
+    /// Fails if the template is truncated or has no fields.
     pub fn add(&mut self, bytes: &[u8]) -> Result<(), SplitError> {
         let (number_bytes, number) = length(bytes)?.ok_or(CUT)?;
         let names = &bytes[number_bytes..];
@@ -33,19 +34,20 @@ impl Templates {
         Ok(())
     }
 
-    /// The beginning of a payload whose values follow one by one, and how many these are.
+    /// Returns the payload prefix for a hash whose values follow as separate strings, and the number of
+    /// values.
     ///
     /// # Errors
-    /// There is no such template.
+    /// Fails if the template is unknown.
     pub fn head_of_values(&self, number: u64) -> Result<(Vec<u8>, u64), SplitError> {
         let (count, names) = self.get(number)?;
         Ok((head(opcode::TYPE_REDIS_HASH_TEMPLATE, names), *count))
     }
 
-    /// The payload of a hash of which this string is the listpack.
+    /// Returns the payload for a hash whose serialized listpack is `string`.
     ///
     /// # Errors
-    /// It does not begin with the number of a template.
+    /// Fails if the listpack does not start with a known template ID.
     pub fn with_names(&self, string: &[u8]) -> Result<Vec<u8>, SplitError> {
         let (head_bytes, _) = text_head(string)?.ok_or(CUT)?;
         let pack = text(&string[..head_bytes], &string[head_bytes..])?;

@@ -1,7 +1,7 @@
 use super::*;
 use crate::rdb::opcode::*;
 
-/// An image out of its records, with header, end and checksum.
+/// Wraps records in a header, an EOF opcode and a checksum.
 fn image(magic: &str, records: &[u8]) -> Vec<u8> {
     let mut bytes = magic.as_bytes().to_vec();
     bytes.extend_from_slice(records);
@@ -23,7 +23,7 @@ fn key(number: u8, key: &str, value: &[u8]) -> Vec<u8> {
     [&[number, key.len() as u8], key.as_bytes(), value].concat()
 }
 
-/// One value of each shape, and the bytes of each.
+/// Returns the type code and serialized bytes of one value of each layout.
 fn values() -> Vec<(u8, Vec<u8>)> {
     let score = 1.5_f64.to_le_bytes();
     let id = [7; 16];
@@ -82,7 +82,7 @@ fn every_value_comes_out_as_its_payload_whatever_the_pieces() {
 
 #[test]
 fn hashes_of_a_template_get_its_names_into_their_payloads() {
-    // A listpack of the template's number and two values.
+    // A listpack of the template ID and two values.
     let pack = [14, 0, 0, 0, 3, 0, 7, 1, 0x81, b'x', 2, 5, 1, 0xff];
     let names = [2, 1, b'a', 1, b'b'];
     let mut records = [&[OP_REDIS_HASH_TEMPLATE, 7][..], &names].concat();
@@ -105,7 +105,7 @@ fn keys_have_expiries_of_their_own_and_may_be_numbers_or_compressed() {
     let mut records = vec![OP_EXPIRY_MS, 1, 2, 0, 0, 0, 0, 0, 0, OP_IDLE, 5, TYPE_STRING, STRING_INT8, 0xff];
     records.extend_from_slice(b"\x01x");
     records.extend_from_slice(&[OP_EXPIRY_S, 2, 0, 0, 0, OP_FREQUENCY, 5, TYPE_STRING]);
-    // Three bytes as they are, and six that repeat them.
+    // Three literal bytes, then a six-byte back-reference to them.
     records.extend_from_slice(&[STRING_LZF, 6, 9, 2, b'a', b'b', b'c', 4 << 5, 2]);
     records.extend_from_slice(b"\x01y");
     records.extend(key(TYPE_STRING, "plain", b"\x01z"));

@@ -1,4 +1,5 @@
-//! What a file has besides values: header, databases, keys with expiry and use, the end.
+//! Writes everything in an RDB file except the values: the header, database selectors, key attributes and the
+//! EOF opcode.
 
 use super::{Content, ValueWriter};
 use crate::evict::{AccessClock, Policy};
@@ -6,55 +7,58 @@ use crate::keyspace::{Database, EntryRef, ITEM_FIELD, Item};
 use crate::rdb::{Encoder, Format, opcode as op};
 use crate::version::RDB_REDIS_VERSION;
 
-/// The auxiliary field with the place of the data, which other servers pass over.
+/// The auxiliary field that holds the replication position. Other servers ignore it.
 pub const PLACE_FIELD: &str = "pycluster-place";
 
-/// Whether a text can name a history of data, as replication ids do.
+/// Returns true if `text` has the form of a replication ID: 40 alphanumeric characters.
 pub fn is_history_id(text: &str) -> bool {
     text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
 }
 
-/// What a file says of itself.
+/// The metadata in an RDB file's header.
 #[derive(Clone, Debug, Default)]
 pub struct FileInfo {
     /// Unix time in seconds.
     pub created_s: i64,
     pub used_memory_bytes: u64,
-    /// Whether it is the beginning of an append-only file.
+    /// True if the file is the base of an AOF.
     pub aof_base: bool,
-    /// Where the data stands.
+    /// The replication position of the data.
     pub replication: Option<ReplicationInfo>,
 }
 
-/// Where data stands: in the replication stream, and among the copies of its shard's data.
+/// A replication position. It locates data in the replication stream and orders it relative to other copies
+/// of the shard's data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicationInfo {
-    /// The database that the stream has selected, if any.
+    /// The stream's currently selected database, if any.
     pub db: Option<usize>,
-    /// The newest version of the shard's entry in which the data was the owner's; 0: unknown. Of a node alone: how often
-    /// it has started on its data.
+    /// The latest version of the shard's cluster map entry under which this data matched the primary's, or 0
+    /// if unknown. For a standalone node, the number of times that it has started from its data.
     pub version: u64,
-    /// The shard whose entry that is: forty hexadecimal digits; empty: unknown, or there is no cluster.
+    /// The ID of that shard, as 40 hexadecimal digits. Empty if it is unknown or there is no cluster.
     pub shard: String,
-    /// The history that `offset` counts in: forty hexadecimal digits.
+    /// The replication ID that `offset` refers to, as 40 hexadecimal digits.
     pub id: String,
     pub offset: i64,
-    /// Whether others may have followed the stream, and go on from here. If not, the place is there to be compared.
+    /// True if replicas may have followed the stream, so a partial resync from here is possible. Otherwise
+    /// the position is only used to compare recency.
     pub is_followed: bool,
 }
 
 impl ReplicationInfo {
-    /// A place of which only the stream is known, as other servers have it.
+    /// Creates a position from only a replication ID and an offset, as other servers record it.
     pub fn of_history(id: String, offset: i64) -> Self {
         Self { db: None, version: 0, shard: String::new(), id, offset, is_followed: true }
     }
 
-    /// The place as files say it: `VERSION:HISTORY:OFFSET:SHARD`.
+    /// Formats the position for files: `VERSION:HISTORY:OFFSET:SHARD`.
     pub fn place_text(&self) -> String {
         format!("{}:{}:{}:{}", self.version, self.id, self.offset, self.shard)
     }
 
-    /// Read the beginning of a text that [`Self::place_text`] has written; the rest, behind a colon, if there is one.
+    /// Parses the output of [`Self::place_text`] at the start of `text`. Also returns any text after a
+    /// further colon.
     pub fn read_place(text: &str) -> Option<(Self, Option<&str>)> {
         let mut parts = text.splitn(5, ':');
         let version = parts.next()?.parse().ok()?;
@@ -65,7 +69,7 @@ impl ReplicationInfo {
     }
 }
 
-/// Write the beginning of a file.
+/// Writes the magic string, the version and the header's auxiliary fields.
 pub fn write_header(info: &FileInfo, out: &mut Encoder) {
     match out.format() {
         format @ (Format::Redis10 | Format::Redis12) => {
@@ -92,7 +96,7 @@ pub fn write_header(info: &FileInfo, out: &mut Encoder) {
     }
 }
 
-/// Write a word about the image, which readers that don't know it pass over.
+/// Writes an auxiliary field. Readers ignore fields that they do not know.
 pub fn write_aux(name: &str, value: &[u8], out: &mut Encoder) {
     out.byte(op::OP_AUX);
     out.string(name.as_bytes());
@@ -103,18 +107,18 @@ fn write_aux_number(name: &str, value: i64, out: &mut Encoder) {
     write_aux(name, itoa::Buffer::new().format(value).as_bytes(), out);
 }
 
-/// Write a library of functions.
+/// Writes a function library.
 pub fn write_library(code: &[u8], out: &mut Encoder) {
     out.byte(op::OP_FUNCTION);
     out.string(code);
 }
 
-/// Write that the keys of a database follow, and how many there will be.
+/// Writes the selector and size hints for `database`.
 pub fn write_select_db(index: usize, database: &Database, out: &mut Encoder) {
     write_database(index, database.len(), database.volatile_len(), out);
 }
 
-/// Write that the keys of a database follow, and that there will be about so many, and so many with an expiry.
+/// Writes a database selector, with the approximate numbers of keys and of keys with an expiry.
 pub fn write_database(index: usize, keys: u64, volatile: u64, out: &mut Encoder) {
     out.byte(op::OP_SELECT_DB);
     out.length(index as u64);
@@ -123,9 +127,9 @@ pub fn write_database(index: usize, keys: u64, volatile: u64, out: &mut Encoder)
     out.length(volatile);
 }
 
-/// Write an entry up to its value, which the returned writer writes.
+/// Writes an entry's attributes, type and key. Returns the writer for its value.
 ///
-/// If the eviction policy goes by it, how much the key is used is written too.
+/// The idle time or LFU counter is included if the eviction policy uses it.
 pub fn write_key(entry: EntryRef<'_>, policy: Policy, clock: &AccessClock, out: &mut Encoder) -> ValueWriter {
     write_item(entry.item(), out);
     if let Some(expiry_ms) = entry.expiry_ms() {
@@ -145,8 +149,8 @@ pub fn write_key(entry: EntryRef<'_>, policy: Policy, clock: &AccessClock, out: 
     writer
 }
 
-/// Write what memcached's protocol keeps beside a value, if that is anything unusual: in front of its key, or behind the value of a
-/// payload.
+/// Writes memcached metadata unless it is the default. It precedes the key in a snapshot, and follows the
+/// value in a `DUMP` payload.
 pub fn write_item(item: Item, out: &mut Encoder) {
     if !item.is_usual() {
         let mut text = Vec::new();
@@ -155,7 +159,7 @@ pub fn write_item(item: Item, out: &mut Encoder) {
     }
 }
 
-/// Write that the file ends; [`Finisher::checksum_bytes`](crate::rdb::Finisher::checksum_bytes) go behind it.
+/// Writes the EOF opcode. [`Finisher::checksum_bytes`](crate::rdb::Finisher::checksum_bytes) must follow it.
 pub fn write_eof(out: &mut Encoder) {
     out.byte(op::OP_EOF);
 }

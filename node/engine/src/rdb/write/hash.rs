@@ -1,4 +1,4 @@
-//! Hashes: a listpack, or fields one by one, with their expiries if any of them has one.
+//! Writes hashes, as a listpack or field by field. Field expiries are included if any field has one.
 
 use super::PACKED_MEMORY_BYTES_MAX;
 use super::table_walk::TableWalk;
@@ -9,20 +9,20 @@ use crate::rdb::opcode::{
 };
 use crate::rdb::{Encoder, Format};
 
-/// Redis takes no later expiry of a field, which is a Unix time in milliseconds.
+/// The latest field expiry that Redis accepts, as a Unix time in milliseconds.
 const REDIS_EXPIRY_MS_MAX: i64 = (1 << 46) - 1;
 
-/// How fields say when they expire.
+/// The encoding of field expiries.
 #[derive(Clone, Copy, Debug)]
 pub enum Expiries {
     None,
-    /// Behind the value.
+    /// An absolute time follows each value.
     Valkey,
-    /// In front of the name, counted from this time in milliseconds.
+    /// An offset from this base time, in milliseconds, precedes each name.
     Redis(i64),
 }
 
-/// The writing of a hash. Expired fields that have not been removed yet are written too.
+/// An incremental writer for a hash. Expired fields that have not been removed yet are included.
 #[derive(Debug)]
 pub enum HashWriter {
     Listpack,
@@ -30,7 +30,8 @@ pub enum HashWriter {
 }
 
 impl HashWriter {
-    /// A writer in the form that OBJECT ENCODING shows; readers that know no expiries of fields get none.
+    /// Creates a writer for the encoding that `OBJECT ENCODING` reports. Field expiries are omitted if
+    /// `format` does not support them.
     pub fn new(hash: Collection<'_>, format: Format) -> Self {
         let (listpack, earliest_ms) = match hash {
             Collection::Object(Object::Hash(hash)) => {
@@ -63,9 +64,9 @@ impl HashWriter {
         }
     }
 
-    /// Go on until `out` has `until` bytes; true at the end.
+    /// Writes until `out` holds `until` bytes. Returns true when the hash is complete.
     pub fn step(&mut self, hash: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
-        // At the beginning of time, no field's time is over.
+        // With the time set to `i64::MIN`, no field counts as expired.
         let view = HashView::new(hash, i64::MIN);
         let Self::Fields { walk, expiries } = self else {
             out.listpack(|pack| {
@@ -85,7 +86,7 @@ impl HashWriter {
         let write = |field: Field<'_>, out: &mut Encoder| {
             if let Expiries::Redis(earliest_ms) = *expiries {
                 let expiry_ms = field.expiry_ms.map(|expiry_ms| expiry_ms.min(REDIS_EXPIRY_MS_MAX));
-                // Zero stands for none.
+                // Zero means no expiry.
                 out.length(
                     expiry_ms.map_or(0, |expiry_ms| (expiry_ms.max(earliest_ms) - earliest_ms) as u64 + 1),
                 );

@@ -1,4 +1,4 @@
-//! Lists: their nodes, each a listpack or one large element.
+//! Writes lists as quicklist nodes, each of which is a listpack or one large element.
 
 use crate::collections::Object;
 use crate::collections::list::packed::PackedList;
@@ -7,13 +7,13 @@ use crate::keyspace::Collection;
 use crate::rdb::Encoder;
 use crate::rdb::opcode::{NODE_PACKED, NODE_PLAIN, TYPE_LIST_NODES};
 
-/// What stands in front of a list.
+/// The RDB type code for lists.
 pub const TYPE_CODE: u8 = TYPE_LIST_NODES;
 
-/// The writing of a list.
+/// An incremental writer for a list.
 #[derive(Debug, Default)]
 pub struct ListWriter {
-    /// Elements that were written.
+    /// The number of elements written so far.
     written: usize,
 }
 
@@ -22,7 +22,7 @@ impl ListWriter {
         Self::default()
     }
 
-    /// Go on until `out` has `until` bytes; true at the end.
+    /// Writes until `out` holds `until` bytes. Returns true when the list is complete.
     pub fn step(&mut self, list: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
         let list = match list {
             Collection::Object(Object::List(list)) => list,

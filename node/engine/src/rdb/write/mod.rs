@@ -1,7 +1,7 @@
-//! What is written: values, keys with all that belongs to them, and what a file has around these.
+//! RDB serialization of values, of keys with their attributes, and of the other records of a file.
 //!
-//! A small value is written at once. A large one takes steps, between which it must not change, so that a
-//! [`ValueWriter`] keeps no more than a position.
+//! A small value is written at once. A large one is written in steps and must not change between them, so a
+//! [`ValueWriter`] only needs to keep a position.
 
 mod file;
 mod hash;
@@ -26,12 +26,12 @@ use super::opcode::TYPE_STRING;
 use crate::collections::Object;
 use crate::keyspace::{Collection, EntryRef, Value, ValueType};
 
-/// An object that OBJECT ENCODING calls a listpack or an integer set is written as one up to this many bytes of memory.
-/// A larger one, which unusual settings allow, is written member by member, so that it can be done in steps; readers
-/// with the same settings make the same of both.
+/// An object that `OBJECT ENCODING` reports as a listpack or intset is written in that encoding if it uses at
+/// most this much memory. Unusual settings allow larger ones, which are written member by member so that the
+/// work can be split into steps. A reader with the same settings loads both forms identically.
 const PACKED_MEMORY_BYTES_MAX: usize = 256 << 10;
 
-/// A value, wherever it lies.
+/// A borrowed value, whether or not it is still stored in an entry.
 #[derive(Clone, Copy, Debug)]
 pub enum Content<'a> {
     String(Value<'a>),
@@ -39,7 +39,7 @@ pub enum Content<'a> {
 }
 
 impl<'a> Content<'a> {
-    /// What an entry holds.
+    /// Returns the value of an entry.
     pub fn of(entry: EntryRef<'a>) -> Self {
         match entry.value_type() {
             ValueType::String => Self::String(entry.value()),
@@ -47,16 +47,16 @@ impl<'a> Content<'a> {
         }
     }
 
-    /// An object that was taken out of its entry.
+    /// Wraps an object that has been detached from its entry.
     pub fn of_object(object: &'a Object) -> Self {
         Self::Collection(object.value_type(), Collection::Object(object))
     }
 }
 
-/// The writing of one value: how, and how far it is.
+/// An incremental writer for one value.
 ///
-/// The caller writes [`type_code`](Self::type_code), and the key if there is to be one, and calls [`step`](Self::step)
-/// until that says that the value is finished; [`write_key`] does the first.
+/// The caller writes [`type_code`](Self::type_code) and the key, if any, and then calls [`step`](Self::step)
+/// until it returns true. [`write_key`] writes the type code and the key.
 #[derive(Debug)]
 pub struct ValueWriter {
     type_code: u8,
@@ -75,7 +75,7 @@ enum Plan {
 }
 
 impl ValueWriter {
-    /// Decide how a value is written for readers of `format`; writes nothing.
+    /// Chooses the encoding of a value for `format`. Nothing is written yet.
     pub fn new(content: Content<'_>, format: Format) -> Self {
         let Content::Collection(value_type, collection) = content else {
             return Self { type_code: TYPE_STRING, plan: Plan::String };
@@ -103,12 +103,13 @@ impl ValueWriter {
         Self { type_code, plan }
     }
 
-    /// The byte in front of key and value.
+    /// Returns the RDB type code, which precedes the key and the value.
     pub fn type_code(&self) -> u8 {
         self.type_code
     }
 
-    /// Write about `budget_bytes` more of the value, which is the same as ever; true when it is finished.
+    /// Writes roughly `budget_bytes` more of the value, which must be unchanged since the previous step.
+    /// Returns true when it is complete.
     pub fn step(&mut self, content: Content<'_>, out: &mut Encoder, budget_bytes: usize) -> bool {
         let until = out.bytes_pending().saturating_add(budget_bytes.max(1));
         let finished = match (&mut self.plan, content) {

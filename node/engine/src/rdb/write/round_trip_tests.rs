@@ -1,4 +1,4 @@
-//! What is written, read again.
+//! Round-trip tests: written RDB data is loaded again and compared.
 
 use super::tests::large_values;
 use super::{Content, FileInfo, write_eof, write_header, write_key, write_select_db};
@@ -10,7 +10,7 @@ use crate::rdb::split::Splitter;
 use crate::rdb::{Encoder, Finisher, Format, payload};
 use crate::testing::Node;
 
-/// A file with everything that a node holds, written in steps of so many bytes.
+/// Serializes all of a node's data to an RDB file, in steps of `step_bytes`.
 fn file(node: &Node, format: Format, compress: bool, step_bytes: usize) -> Vec<u8> {
     let keyspace = &node.core.keyspace;
     let mut out = Vec::new();
@@ -60,7 +60,7 @@ fn load(file: &[u8], settings: &Node) -> Node {
     node
 }
 
-/// Values of all types, small and large, in two databases.
+/// Returns a node with small and large values of all types, in two databases.
 fn values() -> Node {
     let mut node = large_values();
     for command in [
@@ -100,7 +100,7 @@ fn a_file_is_read_as_what_it_was_written_of() {
                 let name = String::from_utf8_lossy(entry.key());
                 assert_eq!(again.expiry_ms(), entry.expiry_ms(), "{name}");
                 assert_eq!(again.encoding_name(), entry.encoding_name(), "{name}");
-                // Streams have groups, hashes expiries of fields, which digests leave out.
+                // Digests omit consumer groups and hash field expiries, so check them separately.
                 if name == "x" && format == Format::Valkey80 {
                     assert!(payload(again, false) == payload(entry, false));
                 }
@@ -178,7 +178,7 @@ fn what_memcacheds_clients_keep_beside_a_value_is_read_again() {
     let image = file(&node, Format::Redis10, true, 1);
     let again = load(&image, &node);
     assert_eq!((item_of(&again, b"k"), item_of(&again, b"plain")), (item, Item::default()));
-    // Who has the value restored does not know it by that number.
+    // `RESTORE` keeps the flags and state but drops the CAS token.
     let (mut splitter, mut records, mut restored) = (Splitter::default(), Vec::new(), Node::alone());
     for piece in image.chunks(1) {
         splitter.feed(piece, &mut records).unwrap();

@@ -1,4 +1,4 @@
-//! Sets: an integer set, a listpack, or members one by one.
+//! Writes sets, as an intset, a listpack or member by member.
 
 use super::PACKED_MEMORY_BYTES_MAX;
 use super::table_walk::TableWalk;
@@ -7,10 +7,10 @@ use crate::keyspace::Collection;
 use crate::rdb::opcode::{TYPE_SET, TYPE_SET_INTSET, TYPE_SET_LISTPACK};
 use crate::rdb::{Encoder, Format};
 
-/// Widths of an integer set's members in bytes.
+/// The possible widths of intset members, in bytes.
 const WIDTHS: [usize; 3] = [2, 4, 8];
 
-/// The writing of a set.
+/// An incremental writer for a set.
 #[derive(Debug)]
 pub enum SetWriter {
     Intset,
@@ -19,7 +19,7 @@ pub enum SetWriter {
 }
 
 impl SetWriter {
-    /// A writer in the form that OBJECT ENCODING shows, as far as the readers know it.
+    /// Creates a writer for the encoding that `OBJECT ENCODING` reports, if `format` supports it.
     pub fn new(set: Collection<'_>, format: Format) -> Self {
         let small = match set {
             Collection::Object(Object::Set(set)) => set.memory_bytes() <= PACKED_MEMORY_BYTES_MAX,
@@ -40,7 +40,7 @@ impl SetWriter {
         }
     }
 
-    /// Go on until `out` has `until` bytes; true at the end.
+    /// Writes until `out` holds `until` bytes. Returns true when the set is complete.
     pub fn step(&mut self, set: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
         let view = SetView::new(set);
         match self {
@@ -65,8 +65,10 @@ impl SetWriter {
     }
 }
 
+/// Writes an intset:
+///
 /// ```text
-/// width: u32, count: u32, integers of that width, the least first
+/// width: u32, count: u32, integers of that width in ascending order
 /// ```
 fn write_intset(set: SetView<'_>, out: &mut Encoder) {
     let mut integers: Vec<i64> = set.members().filter_map(|member| member.integer()).collect();
@@ -76,7 +78,7 @@ fn write_intset(set: SetView<'_>, out: &mut Encoder) {
         integers.iter().all(|value| value << unused_bits >> unused_bits == *value)
     };
     let width = match set {
-        // It is as wide as its widest member ever was.
+        // Keep the stored width, which is that of the widest member that the set has ever had.
         SetView::Ints(bytes) => usize::from(bytes[0]),
         _ => WIDTHS.into_iter().find(|width| fits(*width)).unwrap_or(8),
     };

@@ -1,4 +1,4 @@
-//! Sorted sets: a listpack, or members one by one.
+//! Writes sorted sets, as a listpack or member by member.
 
 use super::PACKED_MEMORY_BYTES_MAX;
 use crate::collections::Object;
@@ -9,18 +9,18 @@ use crate::rdb::Encoder;
 use crate::rdb::opcode::{TYPE_SORTED_SET, TYPE_SORTED_SET_LISTPACK};
 use crate::resp::{push_double, whole_number};
 
-/// The writing of a sorted set.
+/// An incremental writer for a sorted set.
 #[derive(Debug)]
 pub enum SortedSetWriter {
     Listpack,
-    /// How many members are left, once that has been asked: those of the lowest ranks.
+    /// `left` is the number of lowest-ranked members still to write, or `None` before the first step.
     Members {
         left: Option<usize>,
     },
 }
 
 impl SortedSetWriter {
-    /// A writer in the form that OBJECT ENCODING shows.
+    /// Creates a writer for the encoding that `OBJECT ENCODING` reports.
     pub fn new(set: Collection<'_>) -> Self {
         match set {
             Collection::Object(Object::SortedSet(set))
@@ -39,7 +39,7 @@ impl SortedSetWriter {
         }
     }
 
-    /// Go on until `out` has `until` bytes; true at the end.
+    /// Writes until `out` holds `until` bytes. Returns true when the sorted set is complete.
     pub fn step(&mut self, set: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
         match (self, set) {
             (Self::Members { left }, Collection::Object(Object::SortedSet(set))) => {
@@ -61,7 +61,8 @@ impl SortedSetWriter {
     }
 }
 
-/// Write members from the highest rank down, as Redis does: a reader that builds an index adds each in front.
+/// Writes members in descending rank order, as Redis does, so that a reader can insert each at the head of
+/// its skiplist.
 fn write_members(set: &SortedSet, left: &mut usize, out: &mut Encoder, until: usize) -> bool {
     let Some(rank) = left.checked_sub(1) else { return true };
     for ScoredMember { score, member } in set.iter(rank, Direction::Down) {

@@ -1,16 +1,16 @@
-//! Streams: the blocks of the log, what is known of it, and the consumer groups.
+//! Writes streams: the listpack nodes, the metadata and the consumer groups.
 //!
 //! ```text
-//! number of blocks, each: id of 16 bytes as a string, listpack as a string
-//! number of entries, last id, first id, highest deleted id, number of entries ever added
-//! number of groups, each:
-//!     name, last id, number of entries read
-//!     number of pending entries, each: id of 16 bytes, time of delivery, number of deliveries
-//!     number of consumers, each:
-//!         name, time seen, time active
-//!         number of pending entries, each: id of 16 bytes
+//! node count, each: 16-byte ID as a string, listpack as a string
+//! entry count, last ID, first ID, max deleted ID, entries added
+//! group count, each:
+//!     name, last delivered ID, entries read
+//!     pending entry count, each: 16-byte ID, delivery time, delivery count
+//!     consumer count, each:
+//!         name, seen time, active time
+//!         pending entry count, each: 16-byte ID
 //! ```
-//! What else there is to know follows the value: see [`stream_extras`].
+//! Additional state follows the value: see [`stream_extras`].
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -24,35 +24,35 @@ use crate::rdb::{Encoder, Format};
 
 use super::file::write_aux;
 
-/// What stands for the number of entries that a group has read if that is not known.
+/// The value of a group's entries-read counter if it is unknown.
 const ENTRIES_READ_UNKNOWN: u64 = u64::MAX;
-/// When a consumer was active that never was.
+/// The active time of a consumer that has never been active.
 const NEVER: i64 = -1;
 
-/// The writing of a stream.
+/// An incremental writer for a stream.
 #[derive(Debug)]
 pub struct StreamWriter {
-    /// Whether the readers know when consumers were active.
+    /// True if the format includes consumer active times.
     active_times: bool,
     stage: Stage,
 }
 
-/// What is to be written next. Groups and consumers are counted in the order of their names.
+/// The next item to write. Groups and consumers are indexed in name order.
 #[derive(Clone, Debug)]
 enum Stage {
-    /// The blocks behind one, or all.
+    /// The nodes after this ID, or all of them.
     Blocks(Option<StreamId>),
-    /// A group, or the end.
+    /// The header of the group with this index, if it exists.
     Group(usize),
-    /// A group's pending entries behind one, or all.
+    /// A group's pending entries after this ID, or all of them.
     Pending(usize, Option<StreamId>),
-    /// A group's consumer, or the next group.
+    /// The header of a group's consumer, if it exists. Otherwise the next group follows.
     Consumer(usize, usize),
-    /// A consumer's pending entries behind one, or all.
+    /// A consumer's pending entries after this ID, or all of them.
     ConsumerPending(usize, usize, Option<StreamId>),
-    /// What else is known of a group.
+    /// A group's released entries, in an auxiliary field.
     Extras(usize),
-    /// What producers have added, behind one entry or all.
+    /// The idempotent-producer entries after this one, or all of them.
     Producers(Option<(StreamId, Arc<[u8]>)>),
     End,
 }
@@ -66,7 +66,7 @@ impl StreamWriter {
         if self.active_times { TYPE_STREAM_3 } else { TYPE_STREAM_2 }
     }
 
-    /// Go on until `out` has `until` bytes; true at the end.
+    /// Writes until `out` holds `until` bytes. Returns true when the stream is complete.
     pub fn step(&mut self, stream: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
         let Collection::Object(Object::Stream(stream)) = stream else {
             panic!("streams only are written as such");
@@ -83,7 +83,7 @@ impl StreamWriter {
         }
     }
 
-    /// Write what the stage says, or some of it; returns the stage that follows.
+    /// Writes all or part of `stage`, and returns the next stage.
     fn write_some(&self, stage: Stage, stream: &Stream, out: &mut Encoder, until: usize) -> Stage {
         match stage {
             Stage::Blocks(after) => match write_blocks(&stream.log, after, out, until) {
@@ -162,7 +162,8 @@ impl StreamWriter {
         }
     }
 
-    /// Write the consumer without a name, which is given what nobody has. It comes before all others.
+    /// Writes the consumer with an empty name, which is assigned the released entries. It sorts before all
+    /// other consumers.
     fn write_nameless(&self, group: &Group, out: &mut Encoder) {
         let known = group.find(b"").map(|consumer| group.consumer(consumer));
         out.string(b"");
@@ -191,12 +192,12 @@ fn nth_group(stream: &Stream, group: usize) -> &Group {
     stream.groups.iter().nth(group).expect("it was there before").1
 }
 
-/// All ids, or those behind one.
+/// Returns the range of IDs after `after`, or of all IDs.
 fn behind(after: Option<StreamId>) -> (Bound<StreamId>, Bound<StreamId>) {
     (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)
 }
 
-/// Returns the last block's id if some are left.
+/// Writes the nodes after `after`. Returns the last ID written if it stopped at the byte limit.
 fn write_blocks(log: &Log, after: Option<StreamId>, out: &mut Encoder, until: usize) -> Option<StreamId> {
     if after.is_none() {
         out.length(log.block_count() as u64);
@@ -224,7 +225,8 @@ fn write_id(id: StreamId, out: &mut Encoder) {
     out.length(id.seq);
 }
 
-/// Returns the last id if some are left.
+/// Writes a group's pending entries after `after`. Returns the last ID written if it stopped at the byte
+/// limit.
 fn write_pending(
     group: &Group,
     after: Option<StreamId>,
@@ -242,7 +244,7 @@ fn write_pending(
     None
 }
 
-/// Returns the last id if some are left.
+/// Writes raw IDs. Returns the last ID written if it stopped at the byte limit.
 fn write_ids(ids: impl Iterator<Item = StreamId>, out: &mut Encoder, until: usize) -> Option<StreamId> {
     for id in ids {
         out.raw(&id.to_bytes());

@@ -1,28 +1,28 @@
-//! Walking over a table of records in steps.
+//! Incremental iteration over the records of a hash table.
 
 use crate::rdb::Encoder;
 
-/// How far a walk is. The table must stay as it is meanwhile, since a changed one could show a record twice.
+/// The position of an iteration. The table must not change meanwhile, or a record could be visited twice.
 #[derive(Debug)]
 pub struct TableWalk {
     begun: bool,
-    /// The next batch's cursor; `None` at the end.
+    /// The cursor of the next batch, or `None` at the end.
     next: Option<u64>,
 }
 
 impl TableWalk {
-    /// A walk that has yet to begin.
+    /// Creates an iteration that has not started.
     pub fn new() -> Self {
         Self { begun: false, next: Some(0) }
     }
 
-    /// True the first time that it is asked: what stands in front of the records is to be written.
+    /// Returns true on the first call only, when the caller must write the header that precedes the records.
     pub fn begins(&mut self) -> bool {
         !std::mem::replace(&mut self.begun, true)
     }
 
-    /// Let `batch` write batches of records until `out` has `until` bytes; it is given a cursor and returns the next
-    /// one, 0 at the end. True at the end.
+    /// Calls `batch` until `out` holds `until` bytes. `batch` receives a cursor and returns the next one, or
+    /// 0 at the end. Returns true when the iteration is complete.
     pub fn step(
         &mut self,
         out: &mut Encoder,
@@ -32,7 +32,8 @@ impl TableWalk {
         while let Some(cursor) = self.next {
             let next = batch(cursor, out);
             self.next = (next != 0).then_some(next);
-            // What was written before the first batch may have been enough: it would be written again.
+            // Check the limit only after a batch, so that every step makes progress even if the header alone
+            // reached it.
             if self.next.is_some() && out.bytes_pending() >= until {
                 return false;
             }

@@ -1,4 +1,5 @@
-//! Values against the bytes that Valkey 9.1 has for them, and in steps against the same in one.
+//! Compares serialized values with the bytes that Valkey 9.1 writes, and incremental writes with one-shot
+//! writes.
 
 use proptest::prelude::*;
 
@@ -24,7 +25,7 @@ fn with_entry<T>(node: &Node, key: &str, look: impl FnOnce(EntryRef<'_>) -> T) -
     look(node.core.keyspace.database(0).find(&key).expect("the key is there"))
 }
 
-/// Type and value, written in steps of so many bytes; and how many steps there were.
+/// Serializes a key's type and value in steps of `step_bytes`. Returns the bytes and the number of steps.
 fn written(node: &Node, key: &str, format: Format, step_bytes: usize) -> (Vec<u8>, usize) {
     with_entry(node, key, |entry| {
         let mut encoder = Encoder::new(format);
@@ -104,7 +105,7 @@ fn readers_of_version_10_get_the_types_that_they_know() {
     let (f, g) = ([&b"\x01f\x01v"[..], &expiry].concat(), [&b"\x01g\x01w"[..], &[0xff; 8]].concat());
     let full = whole(&node, "h", Format::Valkey80);
     assert!(full == [b"\x16\x02", &f[..], &g].concat() || full == [b"\x16\x02", &g[..], &f].concat());
-    // The earliest expiry, then for each field one more than what its own has beyond that.
+    // The earliest expiry comes first. Each field then has its offset from that expiry, plus one.
     let (f, g) = (b"\x01\x01f\x01v", b"\0\x01g\x01w");
     let redis = whole(&node, "h", Format::Redis12);
     let begin = [&b"\x18"[..], &expiry, b"\x02"].concat();
@@ -115,7 +116,7 @@ fn readers_of_version_10_get_the_types_that_they_know() {
     node.run("XREADGROUP GROUP g c STREAMS x >");
     let (late, early) = (whole(&node, "x", Format::Valkey80), whole(&node, "x", Format::Redis10));
     assert_eq!((late[0], early[0]), (21, 19));
-    // The consumer's time of activity.
+    // The difference is the consumer's active time.
     assert_eq!(late.len(), early.len() + 8);
 }
 
@@ -132,7 +133,7 @@ fn an_integer_set_is_as_wide_as_its_members_need() {
     assert!(integers.iter().enumerate().all(|(index, value)| usize::from(*value) == 7 * index));
 }
 
-/// Values of all types, large enough for many steps.
+/// Returns a node with values of all types that are large enough to need many steps.
 pub(super) fn large_values() -> Node {
     let mut node = Node::alone();
     node.run("CONFIG SET stream-node-max-entries 10 list-max-listpack-size 16");
@@ -187,7 +188,7 @@ proptest! {
                 encoder.byte(writer.type_code());
                 let mut sizes = sizes.iter().cycle();
                 while !writer.step(content, &mut encoder, *sizes.next().unwrap()) {}
-                // It is over, and stays so.
+                // A finished writer keeps returning true.
                 assert!(writer.step(content, &mut encoder, 1));
                 finished(&mut encoder)
             });

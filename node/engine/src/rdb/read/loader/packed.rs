@@ -1,4 +1,4 @@
-//! Images that are packed as a whole: what comes out of their frame is an image as any other.
+//! Loads RDB files that are compressed in their entirety. The LZ4 frame contains an ordinary snapshot.
 
 use super::{Loader, State};
 use crate::rdb::crc64::Crc64;
@@ -6,7 +6,7 @@ use crate::rdb::lz4::{CorruptFrame, FrameReader};
 use crate::rdb::read::error::{RdbError, Reason};
 use crate::rdb::read::records::Target;
 
-/// What a packed image is in, and bytes of that which were taken.
+/// The LZ4 frame around a compressed snapshot, and the number of input bytes consumed.
 #[derive(Debug, Default)]
 pub(super) struct Envelope {
     pub(super) frame: FrameReader,
@@ -14,7 +14,7 @@ pub(super) struct Envelope {
 }
 
 impl Loader {
-    /// Take bytes of an image that is packed, or is not.
+    /// Consumes input, whether or not the snapshot is compressed.
     pub(super) fn take_any<T: Target>(&mut self, input: &[u8], target: &mut T) -> Result<usize, RdbError> {
         let mut at = 0;
         if self.envelope.is_none() {
@@ -23,7 +23,7 @@ impl Loader {
                 return Ok(at);
             }
             self.envelope = Some(Box::new(Envelope { offset: self.offset, ..Envelope::default() }));
-            // The image that comes out has its own offsets and its own checksum.
+            // The inner snapshot has its own offsets and checksum.
             (self.state, self.offset, self.checksum) = (State::Header, 0, Crc64::new());
         }
         let mut envelope = self.envelope.take().expect("it was there, or has just been made");
@@ -32,7 +32,7 @@ impl Loader {
         Ok(at + result?)
     }
 
-    /// Take packed bytes. Errors name the place of the block in which something is wrong.
+    /// Consumes compressed input. Errors report the offset of the enclosing LZ4 block.
     fn unpack<T: Target>(
         &mut self,
         envelope: &mut Envelope,

@@ -1,5 +1,5 @@
-//! Names of fields that many hashes share. An image of Redis 8.10 or later has them once, before its keys; a payload of
-//! DUMP brings its own.
+//! Hash templates: field names that many hashes share. A snapshot from Redis 8.10 or later stores each
+//! template once, before the keys. A `DUMP` payload has its template inline.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,19 +14,19 @@ use crate::rdb::read::text::{Text, TextBuffer};
 
 const UNEVEN: Reason = Reason::Malformed("a hash with other than one value for each name of its template");
 
-/// The names of a hash's fields, in the order of its values.
+/// A hash's field names, in the order of its values.
 pub type Names = Arc<[Box<[u8]>]>;
 
-/// The templates of an image by their numbers.
+/// A snapshot's templates, by ID.
 #[derive(Debug, Default)]
 pub struct Templates {
     complete: BTreeMap<u64, Names>,
-    /// The one that is being read: its number, and the names that have come.
+    /// The template that is being read: its ID and the names so far.
     begun: (u64, Vec<Box<[u8]>>),
 }
 
 impl Templates {
-    /// Begin with a template: its number and the number of its names, which is returned.
+    /// Reads a template's ID and field count, and returns the count.
     pub fn begin(&mut self, cursor: &mut Cursor<'_>) -> Step<u64> {
         let (number, count) = (cursor.length()?, cursor.length()?);
         if count == 0 || self.complete.contains_key(&number) {
@@ -36,7 +36,7 @@ impl Templates {
         Ok(count)
     }
 
-    /// Read the next name; `last`: the template is complete.
+    /// Reads the next field name. `last` completes the template.
     pub fn name(&mut self, cursor: &mut Cursor<'_>, buffer: &mut TextBuffer, last: bool) -> Step<()> {
         let name = owned(cursor.text(buffer)?);
         self.begun.1.push(name);
@@ -47,17 +47,17 @@ impl Templates {
         Ok(())
     }
 
-    /// The names of a template.
+    /// Returns the field names of a template.
     ///
     /// # Errors
-    /// The image has none of this number.
+    /// Fails if the snapshot has no template with this ID.
     pub fn get(&self, number: u64) -> Result<Names, Reason> {
         self.complete.get(&number).cloned().ok_or(Reason::Malformed("a hash whose template is not there"))
     }
 }
 
 impl ValueReader {
-    /// Read the names, or which template has them; and all values, if they are packed.
+    /// Reads the inline field names or the template ID. If the values are packed, reads them too.
     pub(super) fn head_of_template(
         &mut self,
         cursor: &mut Cursor<'_>,
@@ -96,7 +96,7 @@ impl ValueReader {
     }
 }
 
-/// The names that stand before the values of a hash with a template of its own.
+/// Reads an inline template: the field names that precede the hash's values.
 fn own_names(cursor: &mut Cursor<'_>, buffer: &mut TextBuffer) -> Step<Names> {
     let names: Vec<_> = match cursor.length()? {
         opcode::FIELDS_PACKED => {
