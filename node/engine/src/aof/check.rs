@@ -55,11 +55,11 @@ pub struct ManifestReport {
 impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Missing => f.write_str("the manifest names it, and it is not there"),
+            Self::Missing => f.write_str("the file is listed in the manifest but does not exist"),
             Self::Io(error) => error.fmt(f),
             Self::Rdb(error) => error.fmt(f),
             Self::Commands(error) => error.fmt(f),
-            Self::CutOff => f.write_str("it ends in the middle of a command or of a transaction"),
+            Self::CutOff => f.write_str("the file ends in the middle of a command or transaction"),
         }
     }
 }
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_good_place_is_found_and_what_follows_is_cut_only_when_asked() {
+    fn check_finds_valid_prefix_and_truncates_only_with_fix() {
         let good = format!("#TS:1\r\n{SET}{MULTI}{SET}{EXEC}#TS:3\r\n");
         let (report, _) = checked(&good, true);
         assert_eq!((report.valid_bytes, report.commands), (good.len() as u64, 4));
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_last_file_of_a_manifest_is_cut() {
+    fn fix_truncates_only_the_last_file_of_a_manifest() {
         let scratch = Scratch::new();
         let manifest = scratch.path().join("a.manifest");
         fs::write(&manifest, "file a.1 seq 1 type i\nfile a.2 seq 2 type i\nfile a.3 seq 3 type i\n")

@@ -56,7 +56,8 @@ impl fmt::Display for DirectoryError {
             Self::Manifest { path, error } => write!(f, "{}: {error}", path.display()),
             Self::Missing { path } => write!(
                 f,
-                "{}: the manifest names this file, and it is not there; nothing is loaded without it",
+                "{}: the file is listed in the AOF manifest but does not exist; the AOF cannot be \
+                     loaded without it",
                 path.display()
             ),
         }

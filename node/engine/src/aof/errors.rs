@@ -58,7 +58,7 @@ pub enum LoadError {
 
 impl fmt::Display for LoadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const CHECK: &str = "make a copy of the files, then use pycluster check --fix";
+        const CHECK: &str = "back up the files, then use pycluster check --fix";
         match self {
             Self::Io { path, error } => write!(f, "cannot read {}: {error}", path.display()),
             Self::Rdb { path, error } => write!(f, "{}: {error}", path.display()),
@@ -68,9 +68,10 @@ impl fmt::Display for LoadError {
             // Do not suggest `--fix`: truncating here would discard the valid commands that follow.
             Self::NotRun { path, offset, command } => write!(
                 f,
-                "the command at offset {offset} of the append only file {}: {command}. Nothing was changed. Unless a \
-                 setting helps, have a server that knows the command load the file, remove there what is not supported \
-                 here, let it rewrite the file (BGREWRITEAOF), and start again with that",
+                "the command at offset {offset} of the append only file {}: {command}. The files \
+                     were not modified. If no setting resolves this, load the file in a server that \
+                     supports the command, remove the unsupported data, run BGREWRITEAOF there, and \
+                     restart with the rewritten file",
                 path.display()
             ),
             Self::Truncated { path, valid_bytes, is_last: true } => write!(
@@ -81,8 +82,8 @@ impl fmt::Display for LoadError {
             ),
             Self::Truncated { path, valid_bytes, is_last: false } => write!(
                 f,
-                "unexpected end of file reading the append only file {} at offset {valid_bytes}, which is not the last \
-                 file: what follows it can't be right",
+                "unexpected end of file reading the append only file {} at offset {valid_bytes}, \
+                     which is not the last file: the later files cannot be replayed safely",
                 path.display()
             ),
         }

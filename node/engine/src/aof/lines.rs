@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_read_as_it_was_written_and_nothing_else_is() {
+    fn position_markers_round_trip_and_malformed_lines_are_rejected() {
         for db in [None, Some(3)] {
             let line = EndLine { place: place(db, 0), tail_bytes: 20 };
             let bytes = line.write();

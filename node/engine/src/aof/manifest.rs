@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_is_read_and_written_as_redis_does() {
+    fn manifest_format_matches_redis() {
         let text = "file appendonly.aof.2.base.rdb seq 2 type b\nfile appendonly.aof.1.incr.aof seq 1 type h\n\
                     file appendonly.aof.4.incr.aof seq 4 type i\nfile appendonly.aof.5.incr.aof seq 5 type i\n";
         let manifest = Manifest::parse(text.as_bytes()).unwrap();
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_in_redis_words() {
+    fn parse_errors_match_redis_messages() {
         for (text, error) in [
             ("", "Found an empty AOF manifest"),
             ("\n", "Invalid AOF manifest file format at line 1"),
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rewrite_makes_what_it_replaces_history() {
+    fn rewrite_moves_replaced_files_to_history() {
         let mut manifest = Manifest::of_base("appendonly.aof");
         assert_eq!(manifest.add_incremental("a"), "a.1.incr.aof");
         assert_eq!(manifest.add_incremental("a"), "a.2.incr.aof");
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_the_files_alone_is_known_until_others_clean_up() {
+    fn exclusive_flag_is_stored_as_a_tripwire_history_entry() {
         let mut manifest = Manifest::of_base("a.1.base.rdb");
         manifest.claim();
         let text = manifest.to_text("a");
@@ -274,7 +274,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_was_written_is_read_back(names in prop::collection::vec("[^/\0]{1,40}", 1..6)) {
+        fn any_manifest_round_trips(names in prop::collection::vec("[^/\0]{1,40}", 1..6)) {
             let mut manifest = Manifest::of_base(&names[0]);
             for name in &names[1..] {
                 manifest.add_incremental(name);
@@ -284,7 +284,7 @@ mod tests {
         }
 
         #[test]
-        fn nothing_that_is_read_ends_in_a_panic(text in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn parsing_arbitrary_bytes_never_panics(text in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = Manifest::parse(&text);
         }
     }

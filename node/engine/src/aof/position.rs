@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_and_what_follows_it_give_the_place() {
+    fn position_is_marker_offset_plus_following_command_bytes() {
         let mut position = Position::default();
         assert_eq!(position.place_at(10, true), None);
         let mark = Mark { place: place(7, "a", 1_000), skipped_bytes: 23 }.write();
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_may_have_appended_counts_for_nothing() {
+    fn position_is_unknown_if_another_server_may_have_appended() {
         let mut position = Position::default();
         let end = pass(&mut position, 0, &Mark { place: place(7, "a", 1_000), skipped_bytes: 0 }.write());
         assert_eq!(position.place_at(end, false), Some(place(7, "a", 1_000)));

@@ -132,11 +132,11 @@ impl CommandReader {
                         continue;
                     }
                     Annotation::Partial => return Ok(at..bytes.len()),
-                    Annotation::TooLong => return Err(self.error("an annotation without an end".to_owned())),
+                    Annotation::TooLong => return Err(self.error("unterminated annotation".to_owned())),
                 },
                 Some(b'*') => {}
                 Some(other) => {
-                    let reason = format!("expected '*', the sign of a command, got byte 0x{other:02x}");
+                    let reason = format!("expected '*' at the start of a command, got byte 0x{other:02x}");
                     return Err(self.error(reason));
                 }
             }

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attempts_that_fail_are_made_ever_more_rarely() {
+    fn failed_rewrites_back_off_exponentially() {
         let mut rewrites = Rewrites::default();
         let at = |seconds: u64| Now { unix_us: 0, monotonic_us: seconds * 1_000_000 };
         assert!(rewrites.may_try(at(0)));

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_is_written_once_a_file_and_only_if_something_comes() {
+    fn timestamp_is_written_lazily_and_once_per_file() {
         let mut seconds = Seconds::default();
         assert!(seconds.is_over(0) && seconds.take_line().is_none());
         seconds.begin(7);

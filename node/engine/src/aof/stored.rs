@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_line_and_what_follows_it_give_the_place() {
+    fn position_is_last_marker_plus_following_commands() {
         let length = SET.len() as i64;
         let text = format!("{}{SET}{}{SET}{SET}", mark(1, 0), mark(7, 1_000));
         assert_eq!(found(&text, true), Some((7, 1_000 + 2 * length)));
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_ended_in_order_says_which_version_its_data_is_of() {
+    fn end_marker_inherits_version_from_preceding_position_marker() {
         let last = |offset| {
             let place = ReplicationInfo::of_history("a".repeat(40), offset);
             String::from_utf8(EndLine { place, tail_bytes: 0 }.write()).unwrap()
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_looks_like_such_a_line_is_none() {
+    fn marker_text_inside_a_value_is_ignored() {
         let value = format!("{}{SET}", mark(9, 9_000));
         let command = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}\r\n", value.len());
         let text = format!("{}{command}{SET}", mark(7, 1_000));
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_found_where_two_searched_blocks_meet() {
+    fn marker_straddling_two_search_blocks_is_found() {
         let long = "x".repeat(SEARCHED_BYTES as usize);
         let command = format!("*2\r\n$3\r\nGET\r\n${}\r\n{long}\r\n", long.len());
         for cut in 0..12 {

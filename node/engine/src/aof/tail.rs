@@ -165,7 +165,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_piece_that_does_not_go_in_whole_leaves_nothing_behind() {
+    fn partial_append_is_rolled_back() {
         let disk = Disk::default();
         let mut tail = Tail::new(Box::new(disk.clone()), 0);
         tail.append(b"first ").unwrap();
@@ -185,7 +185,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_may_not_last_is_appended_again() {
+    fn unsynced_bytes_can_be_appended_again_after_failed_fsync() {
         let disk = Disk::default();
         let mut tail = Tail::new(Box::new(disk.clone()), 0);
         tail.append(b"a").unwrap();

@@ -54,7 +54,8 @@ impl Task {
     /// Joins the thread and returns its event. Unfinished work is cancelled, which takes a few milliseconds.
     pub fn end(self) -> Event {
         self.is_unwanted.store(true, Ordering::Relaxed);
-        let panicked = |_| Event::Installed(Err(io::Error::other("the thread of the new base panicked")));
+        let panicked =
+            |_| Event::Installed(Err(io::Error::other("the thread that prepares the new AOF base panicked")));
         self.thread.join().unwrap_or_else(panicked)
     }
 }

@@ -14,7 +14,7 @@ use crate::testing::{Host, Node, Scratch};
 
 /// Starts a node with the AOF enabled in `scratch`.
 fn node(scratch: &Scratch) -> Node {
-    started(scratch, &[]).expect("its files are good")
+    started(scratch, &[]).expect("the AOF should load")
 }
 
 fn started(scratch: &Scratch, settings: &[(&str, &str)]) -> Result<Node, StartError> {
@@ -100,7 +100,7 @@ const LINES: &[&str] = &[
 ];
 
 #[test]
-fn a_node_that_starts_again_has_what_it_had() {
+fn restart_restores_all_data_from_the_aof() {
     let scratch = Scratch::new();
     let mut first = node(&scratch);
     append(&mut first, LINES);
@@ -117,7 +117,7 @@ fn a_node_that_starts_again_has_what_it_had() {
 }
 
 #[test]
-fn cut_anywhere_the_file_holds_a_prefix_of_what_was_done() {
+fn aof_truncated_at_any_offset_loads_a_prefix_of_the_writes() {
     let scratch = Scratch::new();
     let mut first = node(&scratch);
     let mut states = vec![(0, state(&mut first), 0)];
@@ -145,9 +145,12 @@ fn cut_anywhere_the_file_holds_a_prefix_of_what_was_done() {
             let next = states.get(index + 1).map_or(u64::MAX, |next| next.2);
             let offset = stored_offset(&scratch);
             let is_right = |offset| (states[index].2..next).contains(&offset);
-            assert!(offset.map_or(index == 0, is_right), "{offset:?} cut at {length}");
+            assert!(
+                offset.map_or(index == 0, is_right),
+                "offset {offset:?} after truncating to {length} bytes"
+            );
             let mut cut = node(&scratch);
-            assert_eq!(state(&mut cut), states[index].1, "cut at {length}");
+            assert_eq!(state(&mut cut), states[index].1, "truncated to {length} bytes");
             // The torn tail was truncated, so new commands follow a complete one.
             append(&mut cut, &["SET after 1"]);
             let expected = state(&mut cut);
@@ -158,7 +161,7 @@ fn cut_anywhere_the_file_holds_a_prefix_of_what_was_done() {
 }
 
 #[test]
-fn a_cut_tail_or_a_missing_file_can_refuse_the_start() {
+fn startup_fails_on_disallowed_truncation_corruption_or_missing_file() {
     let scratch = Scratch::new();
     let mut first = node(&scratch);
     append(&mut first, &["SET a 1", "SET b 2"]);
@@ -185,13 +188,13 @@ fn a_cut_tail_or_a_missing_file_can_refuse_the_start() {
     );
     assert!(refused.contains(&format!("at offset {}", start + 23)), "{refused}");
     fs::remove_file(&path).unwrap();
-    assert!(message(started(&scratch, &[])).contains("the manifest names this file, and it is not there"));
+    assert!(message(started(&scratch, &[])).contains("listed in the AOF manifest but does not exist"));
     fs::write(path.parent().unwrap().join("appendonly.aof.manifest"), "nonsense\n").unwrap();
     assert!(message(started(&scratch, &[])).contains("Invalid AOF manifest file format at line 1"));
 }
 
 #[test]
-fn an_old_file_or_a_dump_becomes_the_base() {
+fn legacy_aof_is_adopted_as_the_base() {
     let scratch = Scratch::new();
     let old = scratch.path().join("appendonly.aof");
     fs::write(&old, "*3\r\n$3\r\nSET\r\n$3\r\nold\r\n$1\r\n1\r\n").unwrap();
@@ -204,7 +207,7 @@ fn an_old_file_or_a_dump_becomes_the_base() {
 }
 
 #[test]
-fn damage_is_reported_with_its_offset_or_costs_no_command() {
+fn load_errors_from_corrupt_bytes_include_the_offset() {
     let scratch = Scratch::new();
     let mut first = node(&scratch);
     append(&mut first, &["SET key value", "RPUSH list a b c"]);
@@ -227,7 +230,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn whatever_was_done_is_done_again(
+    fn random_commands_survive_restarts(
         ops in prop::collection::vec((0usize..9, 0usize..6, 0i64..50), 1..60),
         restarts in prop::collection::vec(0usize..60, 0..3),
     ) {
@@ -302,7 +305,7 @@ fn names(scratch: &Scratch) -> Vec<String> {
 }
 
 #[test]
-fn a_rewrite_leaves_the_same_data_in_fewer_bytes() {
+fn rewrite_replaces_old_files_and_preserves_data() {
     let scratch = Scratch::new();
     let mut first = node(&scratch);
     append(&mut first, LINES);
@@ -330,7 +333,7 @@ fn a_rewrite_leaves_the_same_data_in_fewer_bytes() {
 }
 
 #[test]
-fn whenever_a_rewrite_is_interrupted_everything_is_there() {
+fn crash_at_any_point_of_a_rewrite_loses_no_data() {
     let scratch = Scratch::new();
     let mut first = node(&scratch);
     append(&mut first, LINES);
@@ -356,7 +359,7 @@ fn whenever_a_rewrite_is_interrupted_everything_is_there() {
 }
 
 #[test]
-fn switched_on_while_serving_it_holds_what_was_there_before() {
+fn enabling_the_aof_at_runtime_includes_existing_data() {
     let scratch = Scratch::new();
     let mut first = started(&scratch, &[]).unwrap();
     first.expect(&[
@@ -390,7 +393,7 @@ fn switched_on_while_serving_it_holds_what_was_there_before() {
 }
 
 #[test]
-fn a_long_file_says_again_and_again_where_it_is() {
+fn position_marker_is_repeated_in_long_files() {
     let scratch = Scratch::new();
     let mut first = node(&scratch);
     let value = vec![b'x'; 5 << 20];
@@ -404,7 +407,7 @@ fn a_long_file_says_again_and_again_where_it_is() {
 }
 
 #[test]
-fn a_rewrite_within_a_transaction_begins_behind_it() {
+fn rewrite_inside_a_transaction_starts_after_exec() {
     let scratch = Scratch::new();
     let mut first = node(&scratch);
     for line in ["MULTI", "INCR a", "BGREWRITEAOF", "INCR a"] {
@@ -418,7 +421,7 @@ fn a_rewrite_within_a_transaction_begins_behind_it() {
 }
 
 #[test]
-fn a_file_that_has_grown_is_rewritten() {
+fn aof_growth_triggers_automatic_rewrite() {
     let scratch = Scratch::new();
     let settings = [("auto-aof-rewrite-min-size", "1kb"), ("auto-aof-rewrite-percentage", "100")];
     let mut first = started(&scratch, &settings).unwrap();
@@ -439,7 +442,7 @@ fn a_file_that_has_grown_is_rewritten() {
 }
 
 #[test]
-fn files_are_loaded_again_while_the_node_runs() {
+fn debug_loadaof_reloads_the_files_at_runtime() {
     let scratch = Scratch::new();
     let mut host = Host::alone();
     let mut wire = host.connect();

@@ -68,7 +68,7 @@ impl Translator {
         let mut buffer = Vec::with_capacity(READ_BYTES);
         while !loader.is_finished() {
             if is_unwanted.load(Ordering::Relaxed) {
-                return Err(io::Error::other("nobody wants it any more"));
+                return Err(io::Error::other("the conversion to commands was cancelled"));
             }
             buffer.clear();
             (&image).take(READ_BYTES as u64).read_to_end(&mut buffer)?;

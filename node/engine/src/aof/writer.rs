@@ -103,7 +103,7 @@ impl Writer {
                 self.failed_at_us = Some(now_us);
                 self.progress.set_failure(Some(error));
             } else if self.failed_at_us.take().is_some() {
-                log_lines::add("the append-only file can be written again");
+                log_lines::add("the append-only file is writable again");
                 self.progress.set_failure(None);
             }
         }
@@ -129,7 +129,7 @@ impl Writer {
     /// Makes a final attempt to write and fsync all queued data.
     pub fn finish(mut self) {
         if let Err(error) = self.try_work(u64::MAX).and_then(|()| self.sync(u64::MAX)) {
-            log_lines::add(&format!("the last writes are not in the append-only file: {error}"));
+            log_lines::add(&format!("cannot flush the last writes to the append-only file: {error}"));
         }
     }
 
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_that_wait_share_one_sync() {
+    fn queued_chunks_share_one_write_and_one_fsync() {
         let mut bench = Bench::new(Fsync::Always);
         for text in ["one ", "two ", "three "] {
             bench.append(text);
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_passes_between_syncs_unless_all_is_synced() {
+    fn everysec_fsyncs_once_per_second_and_only_when_dirty() {
         let mut bench = Bench::new(Fsync::EverySecond);
         bench.append("a");
         bench.writer.work(SECOND_US);
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_is_tried_again_each_second_and_nothing_is_lost_or_torn() {
+    fn full_disk_is_retried_every_second_without_lost_or_torn_writes() {
         let mut bench = Bench::new(Fsync::Always);
         bench.disk.state().room = Some(6);
         bench.append("one ");
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_not_be_synced_is_written_again_before_anybody_hears_of_it() {
+    fn failed_fsync_under_always_rewrites_chunks_before_acknowledging() {
         let mut bench = Bench::new(Fsync::Always);
         bench.append("a");
         bench.writer.work(1);
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_that_failed_later_asks_for_a_rewrite() {
+    fn failed_fsync_under_everysec_requests_a_rewrite() {
         let mut bench = Bench::new(Fsync::EverySecond);
         bench.append("a");
         bench.disk.state().sync_fails = true;
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn syncs_are_left_out_while_the_disk_is_to_be_spared() {
+    fn fsync_is_skipped_while_suspended() {
         for fsync in [Fsync::Always, Fsync::EverySecond] {
             let mut bench = Bench::new(fsync);
             bench.writer.take(Order::Spare(true));
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rewrite_changes_files_between_two_pieces() {
+    fn rewrite_rotates_files_between_chunks() {
         let (scratch, mut writer) = begin(Fsync::EverySecond, false);
         let folder = scratch.path().join("appendonlydir");
         writer.take(Order::Append { bytes: b"old ".to_vec(), end: 104 });
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn files_begun_anew_replace_the_old_ones_only_when_their_base_is_whole() {
+    fn old_files_are_replaced_only_when_the_first_base_is_complete() {
         let (scratch, mut writer) = begin(Fsync::EverySecond, false);
         let folder = scratch.path().join("appendonlydir");
         writer.take(Order::Append { bytes: b"old ".to_vec(), end: 104 });
@@ -500,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_ours_again_when_they_say_where_the_data_stands() {
+    fn manifest_is_marked_exclusive_only_after_the_marker_is_fsynced() {
         let (scratch, writer) = begin(Fsync::No, false);
         writer.finish();
         let manifest = scratch.path().join("appendonlydir/appendonly.aof.manifest");

@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_that_can_never_be_synced_is_no_failure() {
+    fn unsupported_directory_fsync_is_not_an_error() {
         for (number, is_failure) in
             [(libc::EINVAL, false), (libc::EBADF, false), (libc::EIO, true), (libc::ENOSPC, true)]
         {

@@ -168,7 +168,7 @@ impl Disk {
         if let Job::Write(_, data) = &job {
             self.pending_bytes.fetch_add(data.allocated_bytes() as u64, Ordering::Relaxed);
         }
-        running.jobs.send(job).map_err(|_| io::Error::other("the thread that writes files has ended"))
+        running.jobs.send(job).map_err(|_| io::Error::other("the disk writer thread has exited"))
     }
 
     /// Returns the number of bytes that are queued but not yet written.

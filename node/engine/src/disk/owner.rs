@@ -67,7 +67,8 @@ impl Owner {
             Err(error) => {
                 let directory = directory.display();
                 log_lines::add(&format!(
-                    "{directory} cannot be locked ({error}): see to it that no other node uses it"
+                    "cannot lock {directory} ({error}): make sure that no other node uses this \
+                         directory"
                 ));
                 None
             }
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_has_one_owner_at_a_time() {
+    fn directory_lock_is_exclusive() {
         let scratch = Scratch::new();
         let config = config(scratch.path());
         let (mut first, mut second) = (Owner::default(), Owner::default());
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_with_files_of_other_names_share_a_directory() {
+    fn servers_with_different_file_names_can_share_a_directory() {
         let scratch = Scratch::new();
         let usual = config(scratch.path());
         let mut other = usual.clone();
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_is_not_there_is_nobodys() {
+    fn missing_directory_is_not_locked() {
         let mut owner = Owner::default();
         assert_eq!(owner.claim_dump(&config(Path::new("/nosuchdirectory"))), Ok(()));
         assert!(owner.0.is_empty());

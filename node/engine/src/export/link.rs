@@ -188,7 +188,7 @@ impl Thread {
             if !self.fetch() {
                 return Ok(());
             }
-            let has_room = self.write().map_err(|error| format!("the target can't be reached: {error}"))?;
+            let has_room = self.write().map_err(|error| format!("cannot write to the target: {error}"))?;
             if has_room {
                 self.shared.sleeps.store(true, Ordering::SeqCst);
                 // Check again: a piece queued just before `sleeps` was set did not trigger a wakeup.
@@ -288,7 +288,7 @@ impl Thread {
                 Ok(_) => {}
                 Err(Errno::INTR) => {}
                 Err(Errno::AGAIN) => return Ok(()),
-                Err(error) => return Err(format!("the target can't be reached: {error}")),
+                Err(error) => return Err(format!("cannot read from the target: {error}")),
             }
         }
     }
@@ -303,12 +303,12 @@ impl Thread {
                 self.shared.is_unconfirmed.store(true, Ordering::Release);
             } else {
                 let text = line.strip_prefix('-').unwrap_or(&line);
-                return Err(format!("the target has refused something: {text}"));
+                return Err(format!("the target replied with an error: {text}"));
             }
             self.tell();
         }
         if self.input.len() > ANSWER_BYTES_MAX {
-            return Err("the target says something that is no answer".to_owned());
+            return Err("the target sent an invalid reply".to_owned());
         }
         Ok(())
     }
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_is_sent_in_order_however_slowly_it_is_read() {
+    fn queued_pieces_are_sent_in_order_to_a_slow_reader() {
         let (mut link, mut theirs, waker) = link(b"");
         let mut expected: Vec<u8> = Vec::new();
         for size in [1, 3_000_000, 70, 200_000] {
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_say_how_far_the_other_node_is_and_errors_end_the_link() {
+    fn replies_acknowledge_marks_and_errors_end_the_link() {
         let (link, mut theirs, waker) = link(b":3");
         theirs.write_all(b"2\r\n").unwrap();
         wait(&waker);
@@ -366,11 +366,11 @@ mod tests {
         assert_eq!((link.answered(), link.take_unconfirmed(), link.problem()), (32, true, None));
         theirs.write_all(b"-OOM command not allowed\r\n").unwrap();
         wait(&waker);
-        assert_eq!(link.problem().unwrap(), "the target has refused something: OOM command not allowed");
+        assert_eq!(link.problem().unwrap(), "the target replied with an error: OOM command not allowed");
     }
 
     #[test]
-    fn a_connection_that_is_closed_is_a_problem() {
+    fn closed_connection_is_reported_as_an_error() {
         let (link, theirs, waker) = link(b"");
         drop(theirs);
         wait(&waker);

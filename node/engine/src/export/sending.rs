@@ -80,7 +80,7 @@ impl Export {
         now_us: u64,
     ) -> Result<(), String> {
         if tap.is_flushed {
-            return Err("all keys were removed meanwhile: begin again".to_owned());
+            return Err("all keys were flushed during the migration, so it must be restarted".to_owned());
         }
         let Some(link) = &mut self.link else { return Ok(()) };
         if let Some(problem) = link.problem() {
@@ -113,8 +113,8 @@ impl Export {
             since_us.is_some_and(|since_us| now_us - since_us > limit.soft_seconds.saturating_mul(1_000_000));
         if is_over_for_long || (limit.hard_bytes > 0 && waiting_bytes > limit.hard_bytes) {
             return Err(format!(
-                "the target reads too slowly: {waiting_bytes} bytes wait for it, more than client-output-buffer-limit \
-                 allows a replica"
+                "the target reads too slowly: {waiting_bytes} bytes are queued for it, which exceeds \
+                     the client-output-buffer-limit for replicas"
             ));
         }
         Ok(())

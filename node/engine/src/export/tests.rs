@@ -61,13 +61,13 @@ impl Pair {
         for _ in 0..1_000_000 {
             self.source.turn();
             self.target.turn();
-            let state = self.source.core.server.export_state().expect("an export");
+            let state = self.source.core.server.export_state().expect("an export should be running");
             if is_reached(&state) {
                 return state;
             }
             std::thread::yield_now();
         }
-        panic!("it stays at {:?}", self.source.core.server.export_state());
+        panic!("the export is stuck at {:?}", self.source.core.server.export_state());
     }
 
     fn pause(&mut self) {
@@ -89,7 +89,7 @@ impl Pair {
 }
 
 #[test]
-fn a_slot_moves_with_its_changes_and_its_clients() {
+fn slot_migrates_with_concurrent_writes_and_redirects_paused_clients() {
     let mut pair = Pair::new();
     let (mut client, mut other, mut there) =
         (pair.source.connect(), pair.source.connect(), pair.target.connect());
@@ -127,7 +127,7 @@ fn a_slot_moves_with_its_changes_and_its_clients() {
 }
 
 #[test]
-fn writes_go_on_when_the_slot_stays() {
+fn paused_writes_resume_when_the_migration_is_cancelled() {
     let mut pair = Pair::new();
     let mut client = pair.source.connect();
     pair.begin();
@@ -140,7 +140,7 @@ fn writes_go_on_when_the_slot_stays() {
 }
 
 #[test]
-fn the_other_node_is_level_when_enough_of_its_copies_are() {
+fn target_is_caught_up_only_after_enough_replicas_acknowledge() {
     let mut pair = Pair::new();
     let settings = &mut pair.target.core.server.config.replication;
     (settings.consistency, settings.ack_timeout_ms) = (Consistency::Acknowledged, 20);
@@ -160,7 +160,7 @@ fn the_other_node_is_level_when_enough_of_its_copies_are() {
 }
 
 #[test]
-fn the_other_node_is_level_when_a_copy_that_counts_is_though_clients_wait_for_none() {
+fn target_waits_for_in_sync_replicas_even_in_eventual_mode() {
     let mut pair = Pair::new();
     let Core { keyspace, server, .. } = &mut pair.target.core;
     server.config.replication.ack_timeout_ms = 20;
@@ -180,7 +180,7 @@ fn the_other_node_is_level_when_a_copy_that_counts_is_though_clients_wait_for_no
 }
 
 #[test]
-fn the_other_node_is_asked_in_the_pause_for_the_copies_that_it_has_then() {
+fn target_waits_for_replicas_that_connected_before_the_pause() {
     let mut pair = Pair::new();
     let Core { keyspace, server, .. } = &mut pair.target.core;
     server.config.replication.ack_timeout_ms = 20;
@@ -223,7 +223,7 @@ fn reads_of_migrating_slots_pause_only_in_acknowledged_mode() {
 }
 
 #[test]
-fn functions_come_along_unless_there_are_others_of_the_name() {
+fn function_libraries_migrate_unless_the_target_has_the_same_name() {
     let mut pair = Pair::new();
     let (mut client, mut there) = (pair.source.connect(), pair.target.connect());
     let library = |name: &str, value: u8| {
@@ -242,7 +242,7 @@ fn functions_come_along_unless_there_are_others_of_the_name() {
 }
 
 #[test]
-fn keys_of_slots_that_are_elsewhere_are_hidden_and_removed_without_an_event() {
+fn keys_of_foreign_slots_are_hidden_and_removed_without_notifications() {
     let mut pair = Pair::new();
     let host = &mut pair.source;
     let (mut client, mut listener, mut watcher) = (host.connect(), host.connect(), host.connect());
@@ -271,7 +271,7 @@ fn keys_of_slots_that_are_elsewhere_are_hidden_and_removed_without_an_event() {
 }
 
 #[test]
-fn nothing_is_removed_while_it_is_not_known_what_the_shard_has() {
+fn no_keys_are_removed_while_slot_ownership_is_unknown() {
     let mut host = Host::member(SLOT_COUNT);
     let mut client = host.connect();
     host.run(&mut client, "SET a v");
@@ -281,7 +281,7 @@ fn nothing_is_removed_while_it_is_not_known_what_the_shard_has() {
 }
 
 #[test]
-fn slots_are_taken_from_nodes_of_the_cluster_only_and_while_they_are_on_their_way() {
+fn import_link_requires_internal_auth_and_an_importing_slot() {
     let mut pair = Pair::new();
     let mut client = pair.target.connect();
     let refused = pair.target.run(&mut client, "CLUSTER IMPORTLINK 1");
@@ -303,7 +303,7 @@ fn slots_are_taken_from_nodes_of_the_cluster_only_and_while_they_are_on_their_wa
 }
 
 #[test]
-fn a_slot_that_is_sent_again_begins_empty() {
+fn restarted_migration_clears_the_slot_on_the_target() {
     let mut pair = Pair::new();
     let mut client = pair.source.connect();
     pair.source.run(&mut client, "SET {moved}old 1\nSET {moved}kept 1");
@@ -317,7 +317,7 @@ fn a_slot_that_is_sent_again_begins_empty() {
 }
 
 #[test]
-fn an_export_says_why_it_has_ended() {
+fn failed_export_reports_its_cause() {
     let problem_after = |line: &str, is_at_target: bool| {
         let mut pair = Pair::new();
         let (mut client, mut there) = (pair.source.connect(), pair.target.connect());
@@ -337,14 +337,17 @@ fn an_export_says_why_it_has_ended() {
     };
     assert_eq!(
         problem_after("CONFIG SET maxmemory 1", true),
-        "the target has refused something: OOM command not allowed when used memory > 'maxmemory'."
+        "the target replied with an error: OOM command not allowed when used memory > 'maxmemory'."
     );
     assert_eq!(problem_after("FLUSHALL", true), "the target has closed the connection");
-    assert_eq!(problem_after("FLUSHALL", false), "all keys were removed meanwhile: begin again");
+    assert_eq!(
+        problem_after("FLUSHALL", false),
+        "all keys were flushed during the migration, so it must be restarted"
+    );
 }
 
 #[test]
-fn a_large_value_is_sent_before_it_changes_and_others_go_on() {
+fn write_to_a_large_value_waits_until_it_is_sent_without_blocking_others() {
     let mut pair = Pair::new();
     let (mut client, mut other) = (pair.source.connect(), pair.source.connect());
     let members: Vec<String> = (0..200_000).map(|member| member.to_string()).collect();
@@ -368,7 +371,7 @@ fn a_large_value_is_sent_before_it_changes_and_others_go_on() {
 }
 
 #[test]
-fn a_key_arrives_as_long_unused_as_it_is() {
+fn migrated_key_keeps_its_idle_time() {
     let mut pair = Pair::new();
     let (mut client, mut there) = (pair.source.connect(), pair.target.connect());
     pair.source.run(&mut client, "SET {moved}old 1");
@@ -385,7 +388,7 @@ fn a_key_arrives_as_long_unused_as_it_is() {
 }
 
 #[test]
-fn what_comes_from_another_node_is_not_this_node_s_load() {
+fn imported_commands_do_not_count_as_processed_commands() {
     let mut pair = Pair::new();
     let mut client = pair.source.connect();
     pair.source.run(&mut client, "SET {moved}a 1\nSET {moved}b 1");
@@ -399,7 +402,7 @@ fn what_comes_from_another_node_is_not_this_node_s_load() {
 }
 
 #[test]
-fn a_value_above_what_a_replica_may_leave_unread_moves() {
+fn value_larger_than_the_replica_output_limit_migrates() {
     let mut pair = Pair::new();
     let mut client = pair.source.connect();
     let limits = &mut pair.source.core.server.config.output_limits;

@@ -79,16 +79,16 @@ mod tests {
     }
 
     #[test]
-    fn an_image_gets_its_share_while_clients_are_served() {
+    fn snapshot_gets_its_configured_share_under_traffic() {
         for share in [5, 25, 50] {
             let got_us = second(100, false, share);
             let expected_us = share as u64 * 10_000;
-            assert!(got_us.abs_diff(expected_us) < 20_000, "{got_us} for {share} percent");
+            assert!(got_us.abs_diff(expected_us) < 20_000, "{got_us} us for a share of {share} percent");
         }
     }
 
     #[test]
-    fn an_image_gets_the_time_between_requests() {
+    fn snapshot_uses_idle_time_between_requests() {
         assert!(second(40, true, 5) > 800_000);
     }
 }

@@ -80,7 +80,7 @@ impl ReplicaSink {
             }
         }
         if self.connected(clients).next().is_none() {
-            return Err(io::Error::other("no replica is left"));
+            return Err(io::Error::other("all replicas have disconnected"));
         }
         if let Framing::Length(buffered) = &self.framing
             && buffered.bytes > BUFFERED_BYTES_MAX

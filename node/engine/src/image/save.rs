@@ -189,7 +189,7 @@ impl SaveState {
 impl fmt::Display for SaveError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Busy(_) => f.write_str("another image of the keyspace is on its way"),
+            Self::Busy(_) => f.write_str("another snapshot is in progress"),
             Self::Io(error) => error.fmt(f),
         }
     }

@@ -30,7 +30,8 @@ impl fmt::Display for CutTail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "the append only file {} ended in the middle of a command: its last {} bytes were cut off at offset {}",
+            "the append only file {} ended in the middle of a command: truncated {} bytes at offset \
+                 {}",
             self.path.display(),
             self.lost_bytes,
             self.valid_bytes

@@ -33,11 +33,11 @@ impl AofStart {
         let (directory, origin) = Directory::open(place(config)).map_err(StartError::Directory)?;
         match origin {
             Origin::Manifest | Origin::New => {}
-            Origin::OldFile => {
-                log_lines::add("an append only file of before Redis 7 is the base from now on")
-            }
+            Origin::OldFile => log_lines::add(
+                "found a single-file append only file from before Redis 7: using it as the base",
+            ),
             Origin::Dump => {
-                log_lines::add("there is a dump and no append only file: the dump is the base from now on")
+                log_lines::add("found an RDB file but no append only file: using the RDB file as the base")
             }
         }
         let (files, is_ours) = (directory.replayed(), directory.manifest().is_ours());

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_run_in_their_databases_and_in_transactions() {
+    fn replay_honours_select_and_transactions() {
         let bytes = file(&[
             "#TS:1700000000",
             "SELECT 2",
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_without_its_end_leaves_no_trace() {
+    fn transaction_without_exec_has_no_effect() {
         let whole = file(&["SELECT 0", "SET a 1"]);
         let bytes = [whole.clone(), file(&["MULTI", "SET a 2", "SET b 2"])].concat();
         let (mut node, replay) = replayed(&[&bytes]);
@@ -210,10 +210,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_command_is_an_error_that_names_its_offset() {
+    fn invalid_command_reports_its_reason_and_offset() {
         for (text, reason) in [
-            ("SET a 1\r\n", "expected '*', the sign of a command, got byte 0x53"),
-            ("\0\0\0", "expected '*', the sign of a command, got byte 0x00"),
+            ("SET a 1\r\n", "expected '*' at the start of a command, got byte 0x53"),
+            ("\0\0\0", "expected '*' at the start of a command, got byte 0x00"),
             ("*x\r\n", "Protocol error: invalid multibulk length"),
             ("*2\r\n$3\r\nGET\r\n+a\r\n", "Protocol error: expected '$', got '+'"),
             ("*1\r\n$4\r\nEXEC\r\n", "EXEC without MULTI"),
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expired_key_is_there_until_its_removal_is_read() {
+    fn expired_key_exists_until_its_deletion_is_replayed() {
         let bytes = file(&["SET a 5 PXAT 1000", "INCR a", "SET b 5 PXAT 1000", "APPEND b x", "UNLINK b"]);
         let (mut node, _) = replayed(&[&bytes]);
         node.core.keyspace.expiry_mode = ExpiryMode::Remove;
@@ -243,7 +243,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pieces_of_any_size_say_the_same(
+        fn replay_result_is_independent_of_chunk_boundaries(
             values in prop::collection::vec((0usize..5, 0usize..100_000), 1..8),
             cuts in prop::collection::vec(0usize..200_000, 0..12),
         ) {

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_error_is_told_and_what_was_stored_is_known() {
+    fn outcome_has_the_first_error_and_the_stored_keys() {
         let error = |text: &str| Some(text.to_owned());
         assert_eq!(outcome(b"+OK\r\n+OK\r\n+OK\r\n"), Outcome { stored: vec![true, true], error: None });
         let busy = "ERR Target instance replied with error: BUSYKEY Target key name already exists.";

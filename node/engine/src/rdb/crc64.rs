@@ -56,14 +56,14 @@ mod tests {
     }
 
     #[test]
-    fn the_check_value_is_the_one_of_redis() {
+    fn check_value_matches_redis() {
         assert_eq!(Crc64::of(b"123456789"), 0xe9c6_d914_c4b8_d9ca);
         assert_eq!(Crc64::of(b""), 0);
     }
 
     proptest! {
         #[test]
-        fn pieces_add_up_to_the_whole(
+        fn incremental_checksum_matches_the_reference(
             bytes in prop::collection::vec(any::<u8>(), 0..300),
             cut in any::<prop::sample::Index>(),
         ) {

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn strings_are_integers_or_texts_and_texts_are_compressed_if_that_helps() {
+    fn strings_use_integer_encoding_or_compression_when_shorter() {
         let mut encoder = Encoder::new(Format::Redis10);
         for (text, plain) in [
             (&b""[..], &b"\x00"[..]),
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_stay_small() {
+    fn chunk_size_is_bounded() {
         let mut encoder = Encoder::new(Format::Redis10);
         let string = [b'y'; 1_000];
         (0..1_000).for_each(|_| encoder.string(&string));

@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn libraries_come_back_as_they_went() {
+    fn libraries_round_trip_and_corruption_is_detected() {
         let codes =
             [b"#!lua name=a\nreturn 1".to_vec(), [b"#!lua name=b\n".to_vec(), vec![b'x'; 9_000]].concat()];
         for compress in [false, true] {

@@ -134,7 +134,7 @@ impl FrameReader {
                 let (size, checksum) = part.split_at(part.len() - 1);
                 let head = [&self.head, size].concat();
                 if checksum[0] != (XxHash32::oneshot(0, &head) >> 8) as u8 {
-                    return Err(CorruptFrame("a compressed image with a wrong header"));
+                    return Err(CorruptFrame("LZ4 frame header checksum mismatch"));
                 }
                 Part::BlockSize
             }
@@ -142,7 +142,7 @@ impl FrameReader {
                 let size = number(part);
                 let bytes = (size & !IS_PLAIN) as usize;
                 if bytes > self.block_bytes_max {
-                    return Err(CorruptFrame("a compressed block that is too long"));
+                    return Err(CorruptFrame("LZ4 block exceeds the maximum block size"));
                 }
                 match bytes {
                     0 if self.flags & HAS_CHECKSUM != 0 => Part::Checksum,
@@ -153,7 +153,7 @@ impl FrameReader {
             Part::Block { bytes, is_plain } => {
                 let (block, checksum) = part.split_at(bytes);
                 if !checksum.is_empty() && number(checksum) != XxHash32::oneshot(0, block) {
-                    return Err(CorruptFrame("a compressed block with a wrong checksum"));
+                    return Err(CorruptFrame("LZ4 block checksum mismatch"));
                 }
                 self.unpack(block, is_plain)?;
                 self.part = Part::BlockSize;
@@ -161,7 +161,7 @@ impl FrameReader {
             }
             Part::Checksum => {
                 if number(part) != self.checksum.finish_32() {
-                    return Err(CorruptFrame("a compressed image with a wrong checksum"));
+                    return Err(CorruptFrame("LZ4 content checksum mismatch"));
                 }
                 Part::Done
             }
@@ -175,7 +175,7 @@ impl FrameReader {
         self.head = [head[0], head[1]];
         let [flags, sizes] = self.head;
         if magic != MAGIC || flags & VERSION_MASK != VERSION || flags & (RESERVED | HAS_DICTIONARY) != 0 {
-            return Err(CorruptFrame("a compressed image of no known form"));
+            return Err(CorruptFrame("unsupported LZ4 frame format"));
         }
         self.flags = flags;
         self.block_bytes_max = match sizes {
@@ -183,7 +183,7 @@ impl FrameReader {
             0x50 => 256 << 10,
             0x60 => 1 << 20,
             0x70 => 4 << 20,
-            _ => return Err(CorruptFrame("a compressed image with blocks of no known size")),
+            _ => return Err(CorruptFrame("unsupported LZ4 block size")),
         };
         Ok(())
     }
@@ -199,7 +199,7 @@ impl FrameReader {
             self.unpacked.resize(kept + self.block_bytes_max, 0);
             let (window, room) = self.unpacked.split_at_mut(kept);
             let bytes = decompress_into_with_dict(block, room, window)
-                .map_err(|_| CorruptFrame("a compressed block that can't be unpacked"))?;
+                .map_err(|_| CorruptFrame("corrupt LZ4 block"))?;
             self.unpacked.truncate(kept + bytes);
         }
         if self.flags & HAS_CHECKSUM != 0 {

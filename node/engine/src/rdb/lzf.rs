@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_are_read_as_liblzf_writes_them() {
+    fn decompresses_liblzf_output() {
         // Output of Valkey 9.1 for "a" repeated 50 times and for "hello world " repeated 3 times.
         assert_eq!(decompress(b"\x01aa\xe0\x25\x00\x01aa", 50), Ok(vec![b'a'; 50]));
         let text = b"\x0chello world h\xe0\x0c\x0b\x01d ";
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn repetitions_shrink_and_noise_is_refused() {
+    fn repetitive_input_compresses_and_random_input_does_not() {
         let zeros = vec![0; 100_000];
         let short = compressed(&zeros);
         assert!(short.len() < zeros.len() / RATIO_MAX + 10);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn corrupt_input_is_refused_before_much_is_allocated() {
+    fn corrupt_input_is_rejected_without_large_allocations() {
         for input in [&b"\x05ab"[..], b"\x20\x00", b"\xe0\x05", b"\xe0", b"\x00a\x20", b"\x00a\x20\x01"] {
             assert_eq!(decompress(input, 10), Err(CorruptLzf), "{input:?}");
         }
@@ -261,7 +261,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_compressed_comes_back(inputs in prop::collection::vec(text(), 1..4)) {
+        fn compressed_data_round_trips(inputs in prop::collection::vec(text(), 1..4)) {
             let mut compressor = Compressor::new();
             for input in &inputs {
                 let mut out = Vec::new();
@@ -274,7 +274,7 @@ mod tests {
         }
 
         #[test]
-        fn anything_may_be_decompressed(input in prop::collection::vec(any::<u8>(), 0..100), length in 0..2_000usize) {
+        fn decompressing_arbitrary_bytes_never_panics(input in prop::collection::vec(any::<u8>(), 0..100), length in 0..2_000usize) {
             if let Ok(out) = decompress(&input, length) {
                 prop_assert_eq!(out.len(), length);
             }

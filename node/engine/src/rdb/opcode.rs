@@ -221,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_are_written_in_the_shortest_form_that_holds_them() {
+    fn lengths_use_the_shortest_encoding() {
         for (length, bytes) in [
             (0, &[0][..]),
             (63, &[63]),

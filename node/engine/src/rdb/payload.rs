@@ -38,7 +38,7 @@ pub(super) fn seal(mut encoder: Encoder, format: Format, compress: bool) -> Vec<
     let mut finisher = Finisher::new(compress, true);
     let mut out = Vec::with_capacity(encoder.bytes_pending() + size_of::<u64>());
     for piece in encoder.take_pieces() {
-        finisher.finish(&piece, &mut out).expect("a vector takes everything");
+        finisher.finish(&piece, &mut out).expect("writing to a Vec cannot fail");
     }
     out.extend_from_slice(&finisher.checksum_bytes());
     out

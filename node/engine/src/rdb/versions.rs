@@ -10,7 +10,7 @@ const VALKEY_VERSION_MAX: u32 = 81;
 const NO_CHECKSUM_VERSION_MIN: u32 = 15;
 
 /// The hint in error messages about an unknown version.
-pub const KNOWN_VERSIONS: &str = "the last known ones are 17 (Redis 8.12) and 81 (Valkey 9.2)";
+pub const KNOWN_VERSIONS: &str = "the latest supported versions are 17 (Redis 8.12) and 81 (Valkey 9.2)";
 
 /// Returns true if all types and opcodes of this version are known.
 pub fn is_known(version: u32, valkey: bool) -> bool {

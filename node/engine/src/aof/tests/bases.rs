@@ -9,7 +9,7 @@ use crate::observe::Digest;
 use crate::testing::Scratch;
 
 #[test]
-fn a_rewrite_while_nothing_is_appended_makes_a_base_for_later() {
+fn rewrite_with_aof_disabled_creates_a_loadable_base() {
     let scratch = Scratch::new();
     let mut first = node(&scratch);
     append(&mut first, LINES);
@@ -25,7 +25,7 @@ fn a_rewrite_while_nothing_is_appended_makes_a_base_for_later() {
 }
 
 #[test]
-fn what_is_appended_begins_with_a_base_of_its_own() {
+fn enabling_the_aof_during_a_rewrite_creates_a_new_base() {
     let scratch = Scratch::new();
     let mut first = started(&scratch, &[]).unwrap();
     for line in ["CONFIG SET appendonly no", "SET old 1", "BGREWRITEAOF"] {
@@ -43,7 +43,7 @@ fn what_is_appended_begins_with_a_base_of_its_own() {
 }
 
 #[test]
-fn commands_may_follow_an_image_that_ends_where_a_piece_that_is_read_does() {
+fn commands_load_after_an_rdb_preamble_that_ends_on_a_read_boundary() {
     let code = b"#!lua name=lib\nserver.register_function('f', function() return 42 end)";
     let mut length = READ_BYTES - 1_000;
     // The second pass adjusts the value's length so that the base is exactly `READ_BYTES` long.
@@ -67,7 +67,7 @@ fn commands_may_follow_an_image_that_ends_where_a_piece_that_is_read_does() {
         second.expect(&[("FCALL f 0", ":42\r\n"), ("GET later", "$1\r\n1\r\n"), ("DBSIZE", ":2\r\n")]);
         return;
     }
-    panic!("the image has another length than was asked for");
+    panic!("could not produce a snapshot of exactly READ_BYTES bytes");
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn timestamps_are_written_between_commands() {
 }
 
 #[test]
-fn a_base_of_commands_makes_what_there_was() {
+fn command_format_base_preserves_all_data_types() {
     let scratch = Scratch::new();
     let mut first = started(&scratch, &[("aof-use-rdb-preamble", "no")]).unwrap();
     append(&mut first, LINES);
@@ -201,7 +201,7 @@ fn a_base_of_commands_makes_what_there_was() {
 }
 
 #[test]
-fn a_translation_that_nobody_wants_leaves_nothing() {
+fn cancelled_base_conversion_leaves_no_temporary_files() {
     let scratch = Scratch::new();
     let mut first = started(&scratch, &[("aof-use-rdb-preamble", "no")]).unwrap();
     append(&mut first, LINES);

@@ -76,7 +76,7 @@ impl<'a> Cursor<'a> {
     #[inline]
     fn array<const N: usize>(&mut self) -> Step<[u8; N]> {
         let taken = self.take(N)?;
-        Ok(taken.try_into().expect("that many bytes were taken"))
+        Ok(taken.try_into().expect("take returned exactly N bytes"))
     }
 
     #[inline]
@@ -110,7 +110,7 @@ impl<'a> Cursor<'a> {
             2 => match first {
                 opcode::LENGTH_32_BITS => Length::Bytes(u64::from(u32::from_be_bytes(self.array()?))),
                 opcode::LENGTH_64_BITS => Length::Bytes(self.u64_big_endian()?),
-                _ => return Err(Reason::Malformed("a length of no known form").into()),
+                _ => return Err(Reason::Malformed("unknown length encoding").into()),
             },
             _ => Length::Encoded(first),
         })
@@ -121,7 +121,9 @@ impl<'a> Cursor<'a> {
     pub fn length(&mut self) -> Step<u64> {
         match self.length_or_encoding()? {
             Length::Bytes(length) => Ok(length),
-            Length::Encoded(_) => Err(Reason::Malformed("an encoded string where a number belongs").into()),
+            Length::Encoded(_) => {
+                Err(Reason::Malformed("expected a length but found an encoded string").into())
+            }
         }
     }
 
@@ -142,7 +144,7 @@ impl<'a> Cursor<'a> {
             }
             Length::Encoded(opcode::STRING_INT32) => Ok(Text::Int(i64::from(self.i32()?))),
             Length::Encoded(opcode::STRING_LZF) => self.compressed_text(buffer),
-            Length::Encoded(_) => Err(Reason::Malformed("a string of no known encoding").into()),
+            Length::Encoded(_) => Err(Reason::Malformed("unknown string encoding").into()),
         }
     }
 
@@ -162,7 +164,7 @@ impl<'a> Cursor<'a> {
         let bytes = self.checked_length(bytes)?;
         let packed = self.take(packed_bytes)?;
         lzf::decompress_into(packed, bytes, &mut buffer.unpacked)
-            .map_err(|lzf::CorruptLzf| Reason::Malformed("a compressed string that can't be unpacked"))?;
+            .map_err(|lzf::CorruptLzf| Reason::Malformed("corrupt LZF-compressed string"))?;
         Ok(Text::Bytes(&buffer.unpacked))
     }
 }

@@ -51,19 +51,19 @@ impl fmt::Display for Reason {
         match self {
             Self::NoHeader => f.write_str("no RDB header"),
             Self::Version(version) => write!(f, "RDB version {version} is not known: {KNOWN_VERSIONS}"),
-            Self::Truncated => f.write_str("the image ends too early"),
+            Self::Truncated => f.write_str("unexpected end of RDB data"),
             Self::Checksum { stored, computed } => {
-                write!(f, "the checksum is {computed:016x} where the image says {stored:016x}")
+                write!(f, "checksum mismatch: computed {computed:016x}, stored {stored:016x}")
             }
-            Self::Type(number) => write!(f, "there is no type or opcode {number}"),
+            Self::Type(number) => write!(f, "unknown type or opcode {number}"),
             Self::Unsupported(what) => write!(f, "{what} can't be loaded"),
             Self::UnsupportedKey(what) => write!(f, "{what} and can't be loaded"),
             Self::Database { index, count } => {
-                write!(f, "{}, and keys of database {index}", describe_count(*count))
+                write!(f, "{}, but the data has keys in database {index}", describe_count(*count))
             }
             Self::DuplicateKey(key) => write!(f, "key '{}' already exists", key.escape_ascii()),
             Self::StringTooLong { bytes, bytes_max } => {
-                write!(f, "a string of {bytes} bytes is longer than {bytes_max}")
+                write!(f, "a string of {bytes} bytes exceeds the limit of {bytes_max} bytes")
             }
             Self::Malformed(what) => f.write_str(what),
         }

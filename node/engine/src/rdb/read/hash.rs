@@ -8,7 +8,7 @@ use crate::collections::{HashLimits, HashObject, Object, PACKED_BYTES_MAX, packe
 use crate::keyspace::{NewExpiry, NewValue, ValueType};
 use crate::memory::SlabAllocator;
 
-const DUPLICATE: Reason = Reason::Malformed("a hash with two equal fields");
+const DUPLICATE: Reason = Reason::Malformed("duplicate field in hash");
 
 /// Limits that never trigger a change of the reported encoding.
 const NO_LIMITS: HashLimits = HashLimits { entries: usize::MAX, value_bytes: usize::MAX };
@@ -80,7 +80,7 @@ impl HashLoader {
     ) -> Result<(), Reason> {
         while let Some(name) = words.next() {
             let name = name?;
-            let value = words.next().ok_or(Reason::Malformed("a hash with a name that has no value"))??;
+            let value = words.next().ok_or(Reason::Malformed("hash field without a value"))??;
             if check_length {
                 self.add(room, name, value)?;
             } else {
@@ -99,14 +99,14 @@ impl HashLoader {
         room: &mut Room<'_>,
         mut words: impl Iterator<Item = Result<Text<'t>, Reason>>,
     ) -> Result<(), Reason> {
-        const CUT: Reason = Reason::Malformed("a hash with a name that has no value or no time");
+        const CUT: Reason = Reason::Malformed("hash field without a value or expiry");
         while let Some(name) = words.next() {
             let name = name?;
             let value = words.next().ok_or(CUT)??;
             let expiry_ms = words.next().ok_or(CUT)??.integer();
             let expiry_ms = expiry_ms
                 .filter(|expiry_ms| *expiry_ms >= 0)
-                .ok_or(Reason::Malformed("a time that is none"))?;
+                .ok_or(Reason::Malformed("invalid hash field expiry"))?;
             self.add_expiring(room, name, value, (expiry_ms != 0).then_some(expiry_ms))?;
         }
         Ok(())

@@ -11,7 +11,7 @@ const HEADER_BYTES: usize = 6;
 const END: u8 = 0xff;
 const COUNT_UNKNOWN: u16 = u16::MAX;
 
-const CUT: Reason = Reason::Malformed("a listpack element that reaches beyond its listpack");
+const CUT: Reason = Reason::Malformed("listpack element extends past the end of the listpack");
 
 /// An iterator over a listpack's elements. It yields an error where the listpack is malformed.
 #[derive(Clone, Debug)]
@@ -29,13 +29,13 @@ impl<'a> Listpack<'a> {
     /// Fails if the header or the terminator is invalid.
     pub fn new(pack: &'a [u8]) -> Result<Self, Reason> {
         let [a, b, c, d, low, high, ..] = *pack else {
-            return Err(Reason::Malformed("a listpack shorter than its header"));
+            return Err(Reason::Malformed("listpack is shorter than its header"));
         };
         if u32::from_le_bytes([a, b, c, d]) as usize != pack.len() {
-            return Err(Reason::Malformed("a listpack that is not as long as it says"));
+            return Err(Reason::Malformed("listpack size does not match its header"));
         }
         if pack.len() <= HEADER_BYTES || pack[pack.len() - 1] != END {
-            return Err(Reason::Malformed("a listpack without an end"));
+            return Err(Reason::Malformed("listpack has no terminator"));
         }
         let count = u16::from_le_bytes([low, high]);
         Ok(Self { pack, at: HEADER_BYTES, left: (count != COUNT_UNKNOWN).then_some(count) })
@@ -54,7 +54,7 @@ impl<'a> Listpack<'a> {
         let (text, size) = element(body).ok_or(CUT)?;
         let (back, back_bytes) = back_length(size);
         if body.get(size..size + back_bytes) != Some(&back[..back_bytes]) {
-            return Err(Reason::Malformed("a listpack element with a wrong length behind it"));
+            return Err(Reason::Malformed("listpack element has an invalid back-length"));
         }
         self.at = start + size + back_bytes;
         Ok(text)
@@ -69,13 +69,19 @@ impl<'a> Iterator for Listpack<'a> {
         if self.at == self.pack.len() - 1 {
             return match self.left.take() {
                 None | Some(0) => None,
-                Some(_) => Some(Err(Reason::Malformed("a listpack with fewer elements than it says"))),
+                Some(_) => {
+                    Some(Err(Reason::Malformed("listpack has fewer elements than its header declares")))
+                }
             };
         }
         if let Some(left) = &mut self.left {
             match left.checked_sub(1) {
                 Some(fewer) => *left = fewer,
-                None => return Some(Err(Reason::Malformed("a listpack with more elements than it says"))),
+                None => {
+                    return Some(Err(Reason::Malformed(
+                        "listpack has more elements than its header declares",
+                    )));
+                }
             }
         }
         Some(self.element())

@@ -26,7 +26,7 @@ const AUX_BYTES_MAX: usize = 1 << 10;
 const PENDING_KEPT_BYTES_MAX: usize = 1 << 20;
 
 /// The error message for invalid memcached metadata.
-pub(super) const BAD_ITEM: &str = "words about a value that make no sense";
+pub(super) const BAD_ITEM: &str = "invalid memcached metadata";
 
 /// The parser's state: the item that it expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -222,7 +222,7 @@ impl Loader {
     fn header(&mut self, cursor: &mut Cursor<'_>) -> Step<()> {
         if cursor.take(opcode::PACKED_MAGIC.len())? == opcode::PACKED_MAGIC {
             if cursor.take(opcode::PACKED_LZ4.len())? != opcode::PACKED_LZ4 {
-                return Err(Reason::Unsupported("an image that is compressed other than by LZ4").into());
+                return Err(Reason::Unsupported("an RDB file with a compression other than LZ4").into());
             }
             self.state = State::Packed;
             return Ok(());
@@ -320,7 +320,7 @@ impl Loader {
             // Ignored: this server has no per-key eviction exemption.
             opcode::OP_REDIS_NO_EVICTION if !self.valkey => {}
             opcode::OP_FUNCTION_PRERELEASE => {
-                return Err(Reason::Unsupported("a library of functions of a prerelease of Redis 7").into());
+                return Err(Reason::Unsupported("a function library from a Redis 7 prerelease").into());
             }
             opcode::OP_SLOT_IMPORT => {
                 return Err(Reason::Unsupported("a slot that is being imported").into());
@@ -383,7 +383,7 @@ impl Loader {
             let field = cursor.text(value_buffer)?;
             if let Some(Object::Stream(stream)) = self.stream.as_deref_mut() {
                 stream_extras::apply(stream, field.bytes(&mut other_digits))
-                    .ok_or(Reason::Malformed("words about a stream that make no sense"))?;
+                    .ok_or(Reason::Malformed("invalid extra fields for a stream"))?;
             }
             return Ok(());
         }
@@ -442,7 +442,7 @@ impl Loader {
         if self.offset() == total_bytes {
             return Ok(());
         }
-        let reason = Reason::Malformed("there is more in the file than the image");
+        let reason = Reason::Malformed("unexpected data after the end of the RDB snapshot");
         Err(RdbError { offset: self.offset(), reason })
     }
 

@@ -15,7 +15,7 @@ pub fn pass_module_part(cursor: &mut Cursor<'_>, buffer: &mut TextBuffer) -> Ste
         3 => drop(cursor.take(size_of::<f32>())?),
         4 => drop(cursor.take(size_of::<f64>())?),
         5 => drop(cursor.text(buffer)?),
-        _ => return Err(Reason::Malformed("data of a module of no known kind").into()),
+        _ => return Err(Reason::Malformed("unknown opcode in module data").into()),
     }
     Ok(true)
 }

@@ -97,7 +97,7 @@ fn read_extras(cursor: &mut Cursor<'_>, buffer: &mut TextBuffer) -> Step<Vec<Vec
         let is_known = cursor.byte()? == opcode::OP_AUX
             && cursor.text(buffer)?.bytes(&mut digits) == STREAM_FIELD.as_bytes();
         if !is_known {
-            return Err(Reason::Malformed("bytes behind a value").into());
+            return Err(Reason::Malformed("unexpected data after the value").into());
         }
         extras.push(cursor.text(buffer)?.bytes(&mut digits).to_vec());
     }

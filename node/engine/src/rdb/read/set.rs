@@ -10,7 +10,7 @@ use crate::collections::{
 use crate::keyspace::{NewValue, ValueType};
 use crate::memory::SlabAllocator;
 
-const DUPLICATE: Reason = Reason::Malformed("a set with two equal members");
+const DUPLICATE: Reason = Reason::Malformed("duplicate member in set");
 
 /// A set that is being built.
 #[derive(Debug)]
@@ -119,15 +119,15 @@ impl SetLoader {
     /// Fails if the intset is malformed.
     pub fn add_intset(&mut self, set: &[u8]) -> Result<(), Reason> {
         let [a, b, c, d, e, f, g, h, values @ ..] = set else {
-            return Err(Reason::Malformed("an integer set shorter than its header"));
+            return Err(Reason::Malformed("intset is shorter than its header"));
         };
         let width = u32::from_le_bytes([*a, *b, *c, *d]) as usize;
         let count = u32::from_le_bytes([*e, *f, *g, *h]) as usize;
         if !matches!(width, 2 | 4 | 8) {
-            return Err(Reason::Malformed("an integer set of no known width"));
+            return Err(Reason::Malformed("invalid intset width"));
         }
         if Some(values.len()) != count.checked_mul(width) {
-            return Err(Reason::Malformed("an integer set that is not as long as it says"));
+            return Err(Reason::Malformed("intset size does not match its header"));
         }
         self.integers.extend(values.chunks_exact(width).map(|value| {
             let mut wide = [0; 8];
@@ -135,7 +135,7 @@ impl SetLoader {
             i64::from_le_bytes(wide) >> (64 - 8 * width)
         }));
         if !self.integers.is_sorted_by(|one, next| one < next) {
-            return Err(Reason::Malformed("an integer set that is not in order"));
+            return Err(Reason::Malformed("intset is not sorted"));
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use crate::keyspace::{NewValue, ValueType};
 use crate::memory::SlabAllocator;
 use crate::resp::parse_double;
 
-const DUPLICATE: Reason = Reason::Malformed("a sorted set with two equal members");
+const DUPLICATE: Reason = Reason::Malformed("duplicate member in sorted set");
 
 /// A buffered member: its score and its range in the `members` buffer.
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +68,7 @@ impl SortedSetLoader {
         check_length: bool,
     ) -> Result<(), Reason> {
         if score.is_nan() {
-            return Err(Reason::Malformed("a sorted set with a score that is no number"));
+            return Err(Reason::Malformed("sorted set score is not a number"));
         }
         let mut digits = itoa::Buffer::new();
         let member = member.bytes(&mut digits);
@@ -122,8 +122,7 @@ impl SortedSetLoader {
     ) -> Result<(), Reason> {
         while let Some(member) = words.next() {
             let member = member?;
-            let score =
-                words.next().ok_or(Reason::Malformed("a sorted set with a member without score"))??;
+            let score = words.next().ok_or(Reason::Malformed("sorted set member without a score"))??;
             self.add(room, member, score_of(score)?, false)?;
         }
         Ok(())
@@ -171,7 +170,7 @@ pub fn score_of(text: Text<'_>) -> Result<f64, Reason> {
     match text {
         Text::Int(value) => Ok(value as f64),
         Text::Bytes(bytes) => {
-            parse_double(bytes).ok_or(Reason::Malformed("a sorted set with a score that is no number"))
+            parse_double(bytes).ok_or(Reason::Malformed("sorted set score is not a number"))
         }
     }
 }

@@ -195,19 +195,19 @@ impl StreamLoader {
     fn block(&mut self, cursor: &mut Cursor<'_>, buffers: &mut [TextBuffer; 2]) -> Step<()> {
         let [id_buffer, pack_buffer] = buffers;
         let Text::Bytes(id) = cursor.text(id_buffer)? else {
-            return Err(Reason::Malformed("a stream node whose id is a number").into());
+            return Err(Reason::Malformed("stream node ID is encoded as an integer").into());
         };
         let Ok(&id) = <&[u8; 16]>::try_from(id) else {
-            return Err(Reason::Malformed("a stream node whose id has not 16 bytes").into());
+            return Err(Reason::Malformed("stream node ID is not 16 bytes long").into());
         };
         let bits = u128::from_be_bytes(id);
         let own_id = StreamId::new((bits >> 64) as u64, bits as u64);
         let Text::Bytes(pack) = cursor.text(pack_buffer)? else {
-            return Err(Reason::Malformed("a stream node that is a number").into());
+            return Err(Reason::Malformed("stream node is encoded as an integer").into());
         };
         let BlockSummary { live, dead, last_id } = verify(pack, own_id)?;
         if !self.stream.log.is_empty() && own_id <= self.last_id {
-            return Err(Reason::Malformed("stream nodes that are not in order").into());
+            return Err(Reason::Malformed("stream nodes are out of order").into());
         }
         self.stream.log.append_block(own_id, pack, live, dead);
         self.last_id = last_id;
@@ -228,10 +228,10 @@ impl StreamLoader {
         let groups = cursor.length()?;
         let log = &mut self.stream.log;
         if len != log.len() {
-            return Err(Reason::Malformed("a stream whose entries are not as many as it says").into());
+            return Err(Reason::Malformed("stream length does not match its entries").into());
         }
         if !log.is_empty() && last_id < self.last_id {
-            return Err(Reason::Malformed("a stream with an entry behind its last id").into());
+            return Err(Reason::Malformed("stream has an entry after its last ID").into());
         }
         (log.last_id, log.max_deleted_id, log.entries_added) = (last_id, max_deleted_id, entries_added);
         Ok(groups)
@@ -250,7 +250,7 @@ impl StreamLoader {
         };
         let pending = cursor.length()?;
         if self.stream.groups.get(&name).is_some() {
-            return Err(Reason::Malformed("a stream with two groups of one name").into());
+            return Err(Reason::Malformed("duplicate consumer group name in stream").into());
         }
         self.group = Some((name, Group::new(last_id, entries_read)));
         self.pending.clear();
@@ -263,7 +263,7 @@ impl StreamLoader {
         let delivered_ms = cursor.i64()?;
         let deliveries = cursor.length()?;
         if self.pending.last().is_some_and(|last| last.id >= id) {
-            return Err(Reason::Malformed("a group with pending entries that are not in order").into());
+            return Err(Reason::Malformed("pending entries of a consumer group are out of order").into());
         }
         self.pending.push(PendingEntry { id, delivered_ms, deliveries });
         Ok(())
@@ -279,7 +279,7 @@ impl StreamLoader {
         let pending = cursor.length()?;
         let group = group_of(&mut self.group);
         if group.find(name).is_some() {
-            return Err(Reason::Malformed("a group with two consumers of one name").into());
+            return Err(Reason::Malformed("duplicate consumer name in consumer group").into());
         }
         let key = group.add_consumer(name, seen_ms);
         group.consumer_mut(key).active_ms = (active_ms != -1).then_some(active_ms);
@@ -308,17 +308,19 @@ impl StreamLoader {
     fn unclaimed(&mut self, id: StreamId) -> Result<PendingEntry, Reason> {
         let group = group_of(&mut self.group);
         let Ok(index) = self.pending.binary_search_by_key(&id, |entry| entry.id) else {
-            return Err(Reason::Malformed("a consumer with an entry that its group has not pending"));
+            return Err(Reason::Malformed(
+                "consumer's pending entry is missing from its group's pending list",
+            ));
         };
         if group.pending(id).is_some() {
-            return Err(Reason::Malformed("a pending entry that two consumers have"));
+            return Err(Reason::Malformed("pending entry belongs to two consumers"));
         }
         Ok(self.pending[index])
     }
 
     fn finish_group(&mut self) -> Result<(), Reason> {
         if self.claimed != self.pending.len() {
-            return Err(Reason::Malformed("a group with a pending entry that no consumer has"));
+            return Err(Reason::Malformed("pending entry belongs to no consumer"));
         }
         if let Some((name, group)) = self.group.take() {
             self.stream.groups.add(&name, group);
@@ -334,7 +336,7 @@ impl StreamLoader {
 }
 
 fn group_of(group: &mut Option<(Vec<u8>, Group)>) -> &mut Group {
-    &mut group.as_mut().expect("a group's head is read before its consumers are").1
+    &mut group.as_mut().expect("a group's header is read before its consumers").1
 }
 
 /// Reads an ID as two length-encoded numbers.

@@ -14,9 +14,9 @@ const FLAG_DELETED: i64 = 1;
 const FLAG_SAME_NAMES: i64 = 2;
 const FLAGS_ALL: i64 = FLAG_DELETED | FLAG_SAME_NAMES;
 
-const CUT: Reason = Reason::Malformed("a stream node that ends within an entry");
-const NO_NUMBER: Reason = Reason::Malformed("a stream node with a string where a number belongs");
-const COUNT: Reason = Reason::Malformed("a stream node whose entries are not as many as it says");
+const CUT: Reason = Reason::Malformed("stream node ends in the middle of an entry");
+const NO_NUMBER: Reason = Reason::Malformed("stream node has a string where an integer is expected");
+const COUNT: Reason = Reason::Malformed("stream node's entry count does not match its entries");
 
 /// The entry counts and last ID of a validated node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub fn verify(listpack: &[u8], own_id: StreamId) -> Result<BlockSummary, Reason>
     let names = number(&mut elements)?;
     skip(&mut elements, names)?;
     if number(&mut elements)? != 0 {
-        return Err(Reason::Malformed("a stream node without an end of its names"));
+        return Err(Reason::Malformed("stream node's master entry has no terminator"));
     }
     let mut summary = BlockSummary { live: 0, dead: 0, last_id: own_id };
     loop {
@@ -47,13 +47,13 @@ pub fn verify(listpack: &[u8], own_id: StreamId) -> Result<BlockSummary, Reason>
         // The flags are later updated in place, which requires them to be encoded in one byte.
         let Text::Int(flags @ 0..=FLAGS_ALL) = flags? else { return Err(NO_NUMBER) };
         if i64::from(listpack[start]) != flags {
-            return Err(Reason::Malformed("a stream node with flags of several bytes"));
+            return Err(Reason::Malformed("stream entry flags are encoded in more than one byte"));
         }
         let (ms, seq) = (integer(&mut elements)?, integer(&mut elements)?);
         let id = StreamId::new(own_id.ms.wrapping_add(ms as u64), own_id.seq.wrapping_add(seq as u64));
         let is_first = summary.live + summary.dead == 0;
         if if is_first { id < own_id } else { id <= summary.last_id } {
-            return Err(Reason::Malformed("a stream node with ids that are not in order"));
+            return Err(Reason::Malformed("stream node has IDs that are out of order"));
         }
         let count = if flags & FLAG_SAME_NAMES != 0 {
             skip(&mut elements, names)?;
@@ -65,7 +65,7 @@ pub fn verify(listpack: &[u8], own_id: StreamId) -> Result<BlockSummary, Reason>
             words + 4
         };
         if number(&mut elements)? != count {
-            return Err(Reason::Malformed("a stream node with an entry of another length than it says"));
+            return Err(Reason::Malformed("stream entry's element count does not match its elements"));
         }
         summary.last_id = id;
         if flags & FLAG_DELETED != 0 {
@@ -78,7 +78,7 @@ pub fn verify(listpack: &[u8], own_id: StreamId) -> Result<BlockSummary, Reason>
         return Err(COUNT);
     }
     if live == 0 {
-        return Err(Reason::Malformed("a stream node without entries"));
+        return Err(Reason::Malformed("stream node has no live entries"));
     }
     Ok(summary)
 }

@@ -76,7 +76,7 @@ impl Shape {
             opcode::TYPE_HASH => Self::Hash,
             opcode::TYPE_SORTED_SET => Self::SortedSet,
             opcode::TYPE_MODULE_PRERELEASE | opcode::TYPE_MODULE => {
-                return Err(Reason::Unsupported("a value of a module"));
+                return Err(Reason::Unsupported("a module value"));
             }
             opcode::TYPE_HASH_ZIPMAP => Self::HashZipmap,
             opcode::TYPE_LIST_ZIPLIST => Self::ListZiplist,
@@ -249,7 +249,7 @@ impl ValueReader {
 
     fn blob(&mut self, cursor: &mut Cursor<'_>, room: &mut Room<'_>) -> Step<()> {
         let Text::Bytes(blob) = cursor.text(&mut self.buffers[0])? else {
-            return Err(Reason::Malformed("a number where a packed collection belongs").into());
+            return Err(Reason::Malformed("packed collection is encoded as an integer").into());
         };
         match self.shape {
             Shape::ListZiplist => {
@@ -294,7 +294,9 @@ impl ValueReader {
         match self.shape {
             Shape::ListOfZiplists => match cursor.text(buffer)? {
                 Text::Bytes(blob) => self.list.push_node(room, Ziplist::new(blob)?)?,
-                Text::Int(_) => return Err(Reason::Malformed("a list node that is a number").into()),
+                Text::Int(_) => {
+                    return Err(Reason::Malformed("quicklist node is encoded as an integer").into());
+                }
             },
             Shape::ListOfNodes => {
                 let container = cursor.length()?;
@@ -304,7 +306,7 @@ impl ValueReader {
                     (opcode::NODE_PACKED, Text::Bytes(blob)) => {
                         self.list.push_node(room, Listpack::new(blob)?)?;
                     }
-                    _ => return Err(Reason::Malformed("a list node of no known kind").into()),
+                    _ => return Err(Reason::Malformed("unknown quicklist node container").into()),
                 }
             }
             Shape::Set => self.set.add(room, cursor.text(buffer)?)?,
@@ -335,7 +337,7 @@ impl ValueReader {
             Shape::HashWithRelativeTimes { has_least } => {
                 let time = cursor.length()?;
                 let (name, value) = (cursor.text(buffer)?, cursor.text(other_buffer)?);
-                let time = i64::try_from(time).map_err(|_| Reason::Malformed("a time that is none"))?;
+                let time = i64::try_from(time).map_err(|_| Reason::Malformed("invalid hash field expiry"))?;
                 let expiry_ms = if has_least { self.least_ms.saturating_add(time - 1) } else { time };
                 self.hash.add_expiring(room, name, value, (time != 0).then_some(expiry_ms))?;
             }

@@ -17,8 +17,8 @@ const END: u8 = 0xff;
 const LONG: u8 = 0xfe;
 const COUNT_UNKNOWN: u16 = u16::MAX;
 
-const CUT: Reason = Reason::Malformed("a ziplist entry that reaches beyond its ziplist");
-const MAP_CUT: Reason = Reason::Malformed("a zipmap entry that reaches beyond its zipmap");
+const CUT: Reason = Reason::Malformed("ziplist entry extends past the end of the ziplist");
+const MAP_CUT: Reason = Reason::Malformed("zipmap entry extends past the end of the zipmap");
 
 /// An iterator over a ziplist's entries. It yields an error where the ziplist is malformed.
 #[derive(Clone, Debug)]
@@ -39,13 +39,13 @@ impl<'a> Ziplist<'a> {
     /// Fails if the header or the terminator is invalid.
     pub fn new(list: &'a [u8]) -> Result<Self, Reason> {
         let [a, b, c, d, _, _, _, _, low, high, ..] = *list else {
-            return Err(Reason::Malformed("a ziplist shorter than its header"));
+            return Err(Reason::Malformed("ziplist is shorter than its header"));
         };
         if u32::from_le_bytes([a, b, c, d]) as usize != list.len() {
-            return Err(Reason::Malformed("a ziplist that is not as long as it says"));
+            return Err(Reason::Malformed("ziplist size does not match its header"));
         }
         if list.len() <= HEADER_BYTES || list[list.len() - 1] != END {
-            return Err(Reason::Malformed("a ziplist without an end"));
+            return Err(Reason::Malformed("ziplist has no terminator"));
         }
         let count = u16::from_le_bytes([low, high]);
         let left = (count != COUNT_UNKNOWN).then_some(count);
@@ -56,7 +56,7 @@ impl<'a> Ziplist<'a> {
         let body = &self.list[self.at..self.list.len() - 1];
         let (previous_bytes, prefix) = read_length(body).ok_or(CUT)?;
         if previous_bytes != self.previous_bytes {
-            return Err(Reason::Malformed("a ziplist entry with a wrong length before it"));
+            return Err(Reason::Malformed("ziplist entry has an invalid previous-entry length"));
         }
         let (text, size) = encoded(&body[prefix..]).ok_or(CUT)?;
         self.previous_at = self.at;
@@ -68,11 +68,11 @@ impl<'a> Ziplist<'a> {
     fn check_tail(&self) -> Result<(), Reason> {
         let tail = u32::from_le_bytes([self.list[4], self.list[5], self.list[6], self.list[7]]);
         if tail as usize != self.previous_at {
-            return Err(Reason::Malformed("a ziplist whose last entry is not where it says"));
+            return Err(Reason::Malformed("ziplist tail offset does not point to its last entry"));
         }
         match self.left {
             None | Some(0) => Ok(()),
-            Some(_) => Err(Reason::Malformed("a ziplist with fewer entries than it says")),
+            Some(_) => Err(Reason::Malformed("ziplist has fewer entries than its header declares")),
         }
     }
 }
@@ -87,7 +87,9 @@ impl<'a> Iterator for Ziplist<'a> {
         if let Some(left) = &mut self.left {
             match left.checked_sub(1) {
                 Some(fewer) => *left = fewer,
-                None => return Some(Err(Reason::Malformed("a ziplist with more entries than it says"))),
+                None => {
+                    return Some(Err(Reason::Malformed("ziplist has more entries than its header declares")));
+                }
             }
         }
         Some(self.entry())
@@ -139,7 +141,7 @@ impl<'a> Zipmap<'a> {
     pub fn new(map: &'a [u8]) -> Result<Self, Reason> {
         match map {
             [_, rest @ .., END] => Ok(Self { rest, is_value: false }),
-            _ => Err(Reason::Malformed("a zipmap without an end")),
+            _ => Err(Reason::Malformed("zipmap has no terminator")),
         }
     }
 

@@ -26,9 +26,9 @@ pub enum SplitError {
 impl fmt::Display for SplitError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoImage => f.write_str("it is no RDB image"),
+            Self::NoImage => f.write_str("the data is not an RDB snapshot"),
             Self::Version(version) => write!(f, "RDB version {version} is not known: {KNOWN_VERSIONS}"),
-            Self::Type(number) => write!(f, "a value of type {number}, which is not known"),
+            Self::Type(number) => write!(f, "unknown value type {number}"),
             Self::Unsupported(what) => write!(f, "{what} and can't be imported"),
             Self::Malformed(what) => write!(f, "malformed: {what}"),
             Self::ValueTooLong { key } => {

@@ -117,7 +117,7 @@ fn module_part(kind: u64) -> Result<Option<&'static [Item]>, SplitError> {
         PART_FLOAT => &[Item::Bytes(4)],
         PART_DOUBLE => &[Item::Bytes(8)],
         PART_TEXT => &[Item::Text],
-        _ => return Err(SplitError::Malformed("a part of a module's data that is of no kind")),
+        _ => return Err(SplitError::Malformed("unknown opcode in module data")),
     }))
 }
 
@@ -135,9 +135,9 @@ pub fn length(bytes: &[u8]) -> Found {
         2 => match first {
             opcode::LENGTH_32_BITS => Ok(bytes.get(1..5).map(|bytes| (5, big_endian(bytes)))),
             opcode::LENGTH_64_BITS => Ok(bytes.get(1..9).map(|bytes| (9, big_endian(bytes)))),
-            _ => Err(SplitError::Malformed("a length of no known form")),
+            _ => Err(SplitError::Malformed("unknown length encoding")),
         },
-        _ => Err(SplitError::Malformed("an encoded string where a number belongs")),
+        _ => Err(SplitError::Malformed("expected a length but found an encoded string")),
     }
 }
 

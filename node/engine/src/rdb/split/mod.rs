@@ -250,7 +250,7 @@ impl Splitter {
                 return Ok(true);
             }
             opcode::OP_FUNCTION_PRERELEASE => {
-                return Err(SplitError::Malformed("functions of a prerelease"));
+                return Err(SplitError::Malformed("function library from a Redis 7 prerelease"));
             }
             number => {
                 shape_of(number, self.valkey).ok_or(SplitError::Type(number))?;
@@ -300,9 +300,10 @@ impl Splitter {
         let Some((head, length)) = text_head(bytes)? else {
             return Ok(false);
         };
-        let length = usize::try_from(length).map_err(|_| SplitError::Malformed("a key that has no end"))?;
+        let length =
+            usize::try_from(length).map_err(|_| SplitError::Malformed("key length is out of range"))?;
         if length > PAYLOAD_BYTES_MAX {
-            return Err(SplitError::Malformed("a key that is too long"));
+            return Err(SplitError::Malformed("key is too long"));
         }
         let Some(body) = bytes[head..].get(..length) else {
             return Ok(false);
@@ -339,7 +340,7 @@ impl Splitter {
         let done = self.pass_to_payload()?;
         if done {
             let encoded = std::mem::take(&mut self.payload);
-            let (head, _) = text_head(&encoded)?.ok_or(SplitError::Malformed("an empty function library"))?;
+            let (head, _) = text_head(&encoded)?.ok_or(SplitError::Malformed("function library is empty"))?;
             self.libraries.push(text(&encoded[..head], &encoded[head..])?);
             self.state = State::Opcode;
         }
@@ -434,9 +435,9 @@ fn text(head: &[u8], body: &[u8]) -> Result<Vec<u8>, SplitError> {
             let bytes = length(&head[1..])?.and_then(|(first, _)| length(&head[1 + first..]).ok().flatten());
             let bytes = bytes.and_then(|(_, bytes)| usize::try_from(bytes).ok());
             let bytes = bytes.filter(|bytes| *bytes <= PAYLOAD_BYTES_MAX);
-            let bytes = bytes.ok_or(SplitError::Malformed("a compressed string of no length"))?;
+            let bytes = bytes.ok_or(SplitError::Malformed("invalid length of a compressed string"))?;
             return lzf::decompress(packed, bytes)
-                .map_err(|_| SplitError::Malformed("a compressed string that can't be unpacked"));
+                .map_err(|_| SplitError::Malformed("corrupt LZF-compressed string"));
         }
         _ => return Ok(body.to_vec()),
     };

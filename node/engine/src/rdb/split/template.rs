@@ -16,7 +16,7 @@ pub struct Templates {
     names: BTreeMap<u64, (u64, Vec<u8>)>,
 }
 
-const CUT: SplitError = SplitError::Malformed("a hash whose template is not whole");
+const CUT: SplitError = SplitError::Malformed("hash template is incomplete");
 
 impl Templates {
     /// Adds a template from its serialized bytes.
@@ -28,7 +28,7 @@ impl Templates {
         let names = &bytes[number_bytes..];
         let (_, count) = length(names)?.ok_or(CUT)?;
         if count == 0 {
-            return Err(SplitError::Malformed("a template of hashes without fields"));
+            return Err(SplitError::Malformed("hash template has no fields"));
         }
         self.names.insert(number, (count, names.to_vec()));
         Ok(())
@@ -59,7 +59,7 @@ impl Templates {
     }
 
     fn get(&self, number: u64) -> Result<&(u64, Vec<u8>), SplitError> {
-        self.names.get(&number).ok_or(SplitError::Malformed("a hash whose template is not there"))
+        self.names.get(&number).ok_or(SplitError::Malformed("hash references an unknown template"))
     }
 }
 

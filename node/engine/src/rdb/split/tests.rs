@@ -59,7 +59,7 @@ fn values() -> Vec<(u8, Vec<u8>)> {
 }
 
 #[test]
-fn every_value_comes_out_as_its_payload_whatever_the_pieces() {
+fn every_value_becomes_a_dump_payload_for_any_chunk_size() {
     let mut records = vec![OP_AUX, 3, b'v', b'e', b'r', STRING_INT8, 1, OP_SELECT_DB, 2, OP_RESIZE_DB, 16, 0];
     records.extend_from_slice(&[OP_FUNCTION, 2, b'f', b'n']);
     records.extend_from_slice(&[OP_MODULE_AUX, 5, 2, 1, 5, 1, b'm', 3, 0, 0, 0, 0, 0]);
@@ -81,7 +81,7 @@ fn every_value_comes_out_as_its_payload_whatever_the_pieces() {
 }
 
 #[test]
-fn hashes_of_a_template_get_its_names_into_their_payloads() {
+fn template_field_names_are_inlined_into_hash_payloads() {
     // A listpack of the template ID and two values.
     let pack = [14, 0, 0, 0, 3, 0, 7, 1, 0x81, b'x', 2, 5, 1, 0xff];
     let names = [2, 1, b'a', 1, b'b'];
@@ -101,7 +101,7 @@ fn hashes_of_a_template_get_its_names_into_their_payloads() {
 }
 
 #[test]
-fn keys_have_expiries_of_their_own_and_may_be_numbers_or_compressed() {
+fn expiries_and_integer_or_compressed_keys_are_decoded() {
     let mut records = vec![OP_EXPIRY_MS, 1, 2, 0, 0, 0, 0, 0, 0, OP_IDLE, 5, TYPE_STRING, STRING_INT8, 0xff];
     records.extend_from_slice(b"\x01x");
     records.extend_from_slice(&[OP_EXPIRY_S, 2, 0, 0, 0, OP_FREQUENCY, 5, TYPE_STRING]);
@@ -119,7 +119,7 @@ fn keys_have_expiries_of_their_own_and_may_be_numbers_or_compressed() {
 }
 
 #[test]
-fn the_header_decides_what_differs_between_redis_and_valkey() {
+fn header_selects_redis_or_valkey_type_codes() {
     let value = [&[1, 1, b'f', 1, b'v'][..], &NO_EXPIRY.to_le_bytes()].concat();
     let records = key(TYPE_HASH_FIELD_EXPIRY, "k", &value);
     assert_eq!(split(&image("VALKEY080", &records), 4).unwrap().0.len(), 1);
@@ -132,7 +132,7 @@ fn the_header_decides_what_differs_between_redis_and_valkey() {
 }
 
 #[test]
-fn what_is_no_sound_image_is_refused() {
+fn invalid_or_unsupported_snapshots_are_rejected() {
     let mut wrong = image("REDIS0011", &key(TYPE_STRING, "k", b"\x01x"));
     wrong[13] ^= 1;
     assert_eq!(split(&wrong, 8), Err(SplitError::Checksum));

@@ -26,7 +26,7 @@ impl ListWriter {
     pub fn step(&mut self, list: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
         let list = match list {
             Collection::Object(Object::List(list)) => list,
-            Collection::Object(_) => panic!("lists only are written as such"),
+            Collection::Object(_) => panic!("ListWriter was given a value that is not a list"),
             Collection::Packed { bytes, .. } => {
                 out.length(1);
                 write_node(PackedList::new(bytes).elements(), false, out);

@@ -123,7 +123,7 @@ impl ValueWriter {
             (Plan::SortedSet(writer), Content::Collection(_, set)) => writer.step(set, out, until),
             (Plan::Stream(writer), Content::Collection(_, stream)) => writer.step(stream, out, until),
             (Plan::Finished, _) => true,
-            _ => panic!("a value does not change while it is written"),
+            _ => panic!("the value changed type while it was being written"),
         };
         if finished {
             self.plan = Plan::Finished;

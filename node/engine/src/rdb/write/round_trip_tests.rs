@@ -82,7 +82,7 @@ fn values() -> Node {
 }
 
 #[test]
-fn a_file_is_read_as_what_it_was_written_of() {
+fn rdb_file_round_trips_in_every_format() {
     let node = values();
     let digest = Digest::of_keyspace(&node.core.keyspace);
     for (format, compress, step_bytes) in [
@@ -118,7 +118,7 @@ fn a_file_is_read_as_what_it_was_written_of() {
 }
 
 #[test]
-fn all_that_is_known_of_a_stream_is_read_again() {
+fn stream_extras_survive_save_and_restore() {
     let mut node = Node::alone();
     for line in [
         "XADD s 1-0 a b",
@@ -164,7 +164,7 @@ fn all_that_is_known_of_a_stream_is_read_again() {
 }
 
 #[test]
-fn what_memcacheds_clients_keep_beside_a_value_is_read_again() {
+fn memcached_metadata_survives_save_and_restore() {
     let mut node = Node::alone();
     node.run("SET k v PX 100000");
     node.run("SET plain w");
@@ -173,7 +173,7 @@ fn what_memcacheds_clients_keep_beside_a_value_is_read_again() {
     node.core.keyspace.database_mut(0).set_item(&key, item);
     let item_of = |node: &Node, name: &[u8]| {
         let key = node.core.keyspace.hash_key(name);
-        node.core.keyspace.database(0).find(&key).expect("it was stored").item()
+        node.core.keyspace.database(0).find(&key).expect("the key was stored").item()
     };
     let image = file(&node, Format::Redis10, true, 1);
     let again = load(&image, &node);

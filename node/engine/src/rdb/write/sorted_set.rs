@@ -55,7 +55,9 @@ impl SortedSetWriter {
             (_, Collection::Packed { bytes, .. }) => out.listpack(|pack| {
                 packed::members(bytes).for_each(|member| append(pack, member.scored));
             }),
-            (_, Collection::Object(_)) => panic!("sorted sets only are written as such"),
+            (_, Collection::Object(_)) => {
+                panic!("SortedSetWriter was given a value that is not a sorted set")
+            }
         }
         true
     }

@@ -69,7 +69,7 @@ impl StreamWriter {
     /// Writes until `out` holds `until` bytes. Returns true when the stream is complete.
     pub fn step(&mut self, stream: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
         let Collection::Object(Object::Stream(stream)) = stream else {
-            panic!("streams only are written as such");
+            panic!("StreamWriter was given a value that is not a stream");
         };
         loop {
             if matches!(self.stage, Stage::End) {
@@ -128,7 +128,10 @@ impl StreamWriter {
                 None => Stage::Group(group + 1),
             },
             Stage::ConsumerPending(group, consumer, after) => {
-                let found = nth_group(stream, group).consumers().nth(consumer).expect("it was there before");
+                let found = nth_group(stream, group)
+                    .consumers()
+                    .nth(consumer)
+                    .expect("the consumer existed in the previous step");
                 match write_ids(found.pending(behind(after)), out, until) {
                     Some(last) => Stage::ConsumerPending(group, consumer, Some(last)),
                     None => Stage::Consumer(group, consumer + 1),
@@ -189,7 +192,7 @@ impl StreamWriter {
 }
 
 fn nth_group(stream: &Stream, group: usize) -> &Group {
-    stream.groups.iter().nth(group).expect("it was there before").1
+    stream.groups.iter().nth(group).expect("the group existed in the previous step").1
 }
 
 /// Returns the range of IDs after `after`, or of all IDs.

@@ -22,7 +22,7 @@ fn finished(encoder: &mut Encoder) -> Vec<u8> {
 
 fn with_entry<T>(node: &Node, key: &str, look: impl FnOnce(EntryRef<'_>) -> T) -> T {
     let key = node.core.keyspace.hash_key(key.as_bytes());
-    look(node.core.keyspace.database(0).find(&key).expect("the key is there"))
+    look(node.core.keyspace.database(0).find(&key).expect("the key exists"))
 }
 
 /// Serializes a key's type and value in steps of `step_bytes`. Returns the bytes and the number of steps.
@@ -49,7 +49,7 @@ fn whole(node: &Node, key: &str, format: Format) -> Vec<u8> {
 }
 
 #[test]
-fn small_values_are_written_as_valkey_writes_them() {
+fn small_values_match_valkey_byte_for_byte() {
     let mut node = Node::alone();
     for command in [
         "SET s hello",
@@ -93,7 +93,7 @@ fn small_values_are_written_as_valkey_writes_them() {
 }
 
 #[test]
-fn readers_of_version_10_get_the_types_that_they_know() {
+fn older_formats_use_only_types_that_their_readers_support() {
     let mut node = Node::alone();
     node.run("SADD s a b");
     assert_eq!(whole(&node, "s", Format::Redis10), b"\x02\x02\x01a\x01b");
@@ -121,7 +121,7 @@ fn readers_of_version_10_get_the_types_that_they_know() {
 }
 
 #[test]
-fn an_integer_set_is_as_wide_as_its_members_need() {
+fn intset_uses_the_smallest_width_that_fits() {
     let mut node = Node::alone();
     node.run("CONFIG SET set-max-intset-entries 10000");
     let members: Vec<String> = (0..3_000).map(|member| (member * 7).to_string()).collect();
@@ -157,7 +157,7 @@ pub(super) fn large_values() -> Node {
 }
 
 #[test]
-fn a_value_written_in_steps_is_the_same() {
+fn incremental_output_equals_one_shot_output() {
     let node = large_values();
     for format in [Format::Redis10, Format::Redis12, Format::Valkey80] {
         for key in ["h", "he", "s", "z", "l", "x"] {
@@ -174,7 +174,7 @@ fn a_value_written_in_steps_is_the_same() {
 
 proptest! {
     #[test]
-    fn steps_may_be_of_any_size(
+    fn output_is_independent_of_step_sizes(
         sizes in prop::collection::vec(1..5_000usize, 1..10),
         key in prop::sample::select(vec!["h", "s", "z", "l", "x"]),
     ) {
@@ -198,7 +198,7 @@ proptest! {
 }
 
 #[test]
-fn a_file_has_what_redis_has_in_its_own() {
+fn file_header_and_key_attributes_match_redis_format() {
     let mut node = Node::alone();
     node.run("SET k v PXAT 1700000001000");
     let info = FileInfo {

@@ -26,7 +26,7 @@ impl Loader {
             // The inner snapshot has its own offsets and checksum.
             (self.state, self.offset, self.checksum) = (State::Header, 0, Crc64::new());
         }
-        let mut envelope = self.envelope.take().expect("it was there, or has just been made");
+        let mut envelope = self.envelope.take().expect("the envelope exists or was just created");
         let result = self.unpack(&mut envelope, &input[at..], target);
         self.envelope = Some(envelope);
         Ok(at + result?)
@@ -49,7 +49,7 @@ impl Loader {
                 .map_err(|CorruptFrame(what)| wrong(Reason::Malformed(what)))?;
             let understood = self.take(unpacked, target).map_err(|error| wrong(error.reason))?;
             if understood < unpacked.len() || self.state == State::Packed {
-                return Err(wrong(Reason::Malformed("a compressed image that holds something else")));
+                return Err(wrong(Reason::Malformed("LZ4 frame contains data other than one RDB snapshot")));
             }
             at += taken;
             envelope.offset += taken as u64;

@@ -12,7 +12,7 @@ use crate::rdb::read::listpack::Listpack;
 use crate::rdb::read::room::Room;
 use crate::rdb::read::text::{Text, TextBuffer};
 
-const UNEVEN: Reason = Reason::Malformed("a hash with other than one value for each name of its template");
+const UNEVEN: Reason = Reason::Malformed("hash value count does not match its template");
 
 /// A hash's field names, in the order of its values.
 pub type Names = Arc<[Box<[u8]>]>;
@@ -30,7 +30,7 @@ impl Templates {
     pub fn begin(&mut self, cursor: &mut Cursor<'_>) -> Step<u64> {
         let (number, count) = (cursor.length()?, cursor.length()?);
         if count == 0 || self.complete.contains_key(&number) {
-            return Err(Reason::Malformed("a template of hashes without fields, or one that exists").into());
+            return Err(Reason::Malformed("hash template is empty or has a duplicate ID").into());
         }
         self.begun = (number, Vec::new());
         Ok(count)
@@ -52,7 +52,7 @@ impl Templates {
     /// # Errors
     /// Fails if the snapshot has no template with this ID.
     pub fn get(&self, number: u64) -> Result<Names, Reason> {
-        self.complete.get(&number).cloned().ok_or(Reason::Malformed("a hash whose template is not there"))
+        self.complete.get(&number).cloned().ok_or(Reason::Malformed("hash references an unknown template"))
     }
 }
 
@@ -76,11 +76,11 @@ impl ValueReader {
             return Ok(());
         }
         let Text::Bytes(blob) = cursor.text(&mut self.buffers[0])? else {
-            return Err(Reason::Malformed("a number where a packed collection belongs").into());
+            return Err(Reason::Malformed("packed collection is encoded as an integer").into());
         };
         let mut values = Listpack::new(blob)?;
         let number = values.next().transpose()?.and_then(|number| u64::try_from(number.integer()?).ok());
-        let number = number.ok_or(Reason::Malformed("a hash without the number of its template"))?;
+        let number = number.ok_or(Reason::Malformed("hash has no valid template ID"))?;
         let names = own_names.map_or_else(|| self.templates.get(number), Ok)?;
         self.hash.start(false);
         let mut names = names.iter();
@@ -101,7 +101,7 @@ fn own_names(cursor: &mut Cursor<'_>, buffer: &mut TextBuffer) -> Step<Names> {
     let names: Vec<_> = match cursor.length()? {
         opcode::FIELDS_PACKED => {
             let Text::Bytes(blob) = cursor.text(buffer)? else {
-                return Err(Reason::Malformed("a number where names of fields belong").into());
+                return Err(Reason::Malformed("hash template's field names are encoded as an integer").into());
             };
             Listpack::new(blob)?.map(|name| name.map(owned)).collect::<Result<_, _>>()?
         }
@@ -113,10 +113,10 @@ fn own_names(cursor: &mut Cursor<'_>, buffer: &mut TextBuffer) -> Step<Names> {
             }
             names
         }
-        _ => return Err(Reason::Malformed("names of fields in no known form").into()),
+        _ => return Err(Reason::Malformed("unknown encoding of a hash template's field names").into()),
     };
     if names.is_empty() {
-        return Err(Reason::Malformed("a template of hashes without fields").into());
+        return Err(Reason::Malformed("hash template has no fields").into());
     }
     Ok(names.into())
 }
