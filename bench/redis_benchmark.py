@@ -55,7 +55,8 @@ def run(
         raise BenchError(f"redis-benchmark took longer than {TIMEOUT_S:.0f} s") from exc
     if completed.returncode != 0:
         raise BenchError(
-            f"redis-benchmark exited with status {completed.returncode}: {(completed.stderr or completed.stdout).strip()}"
+            f"redis-benchmark exited with status {completed.returncode}: "
+            f"{(completed.stderr or completed.stdout).strip()}"
         )
     return parse_csv(completed.stdout)
 

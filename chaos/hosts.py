@@ -246,7 +246,8 @@ class HostCluster:
                 replica_count = len(cluster_map.members_by_shard[shard.shard_id]) - 1
                 if shard.primary_run_id is None or len(shard.in_sync_set) < replica_count:
                     parts.append(
-                        f"slots {shard.display_name} have {len(shard.in_sync_set)} of {replica_count} replicas in sync"
+                        f"slots {shard.display_name} have {len(shard.in_sync_set)} of "
+                        f"{replica_count} replicas in sync"
                     )
             return ", ".join(parts) or ", ".join(
                 filter(None, (host.health_problems() for host in self.hosts))

@@ -111,7 +111,8 @@ def run_with_workload(
         plan: Provides the number of clients and keys.
         faults: Holds the timeline of events.
         connect: Creates a client.
-        inject_faults: Injects the faults. Receives the start time and returns once the cluster is healthy again.
+        inject_faults: Injects the faults. Receives the start time and returns once the cluster is healthy
+            again.
         direct: The additional workload of acknowledged mode.
     """
     workload = Workload(

@@ -224,7 +224,9 @@ def keys_in(ranges: Iterable[tuple[int, int]], name: str = "chaos-probe") -> Ite
 
 
 def write(cluster: Cluster[str], key: str, begin: float) -> None:
-    """Retry a write until it is acknowledged. Raises `UnexpectedError` ``RECOVERY_TIMEOUT_S`` after ``begin``."""
+    """Retry a write until it is acknowledged. Raises `UnexpectedError` ``RECOVERY_TIMEOUT_S`` after
+    ``begin``.
+    """
     while True:
         try:
             cluster.execute("SET", key, "after")

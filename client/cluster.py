@@ -89,8 +89,8 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
         decode_responses: bool = False,
         **settings: Unpack[Settings],
     ) -> None:
-        given: dict[str, Any] = {"decode_responses": decode_responses, **settings}
-        self._seeds, options = configure(host, port, seeds, given, defaults=(HOST_DEFAULT, PORT_DEFAULT))
+        overrides: dict[str, Any] = {"decode_responses": decode_responses, **settings}
+        self._seeds, options = configure(host, port, seeds, overrides, defaults=(HOST_DEFAULT, PORT_DEFAULT))
         self.options = options
         self._executor = make_executor(self._seeds, options)
         self.scripts = self._executor.router.scripts
@@ -198,14 +198,14 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
             access = Access.IDEMPOTENT if repeatable else Access.WRITE
         request = self._executor.request_for(args, access=access, binary=binary)
         timeout_ms = self.options.limit_ms(timeout_s, held_ms=request.block_ms)
-        asked = None if node is None else Address(*node)
+        target_node = None if node is None else Address(*node)
         if is_wait(request):
             self._ensure_loaded()
-            part = wait_part(request, asked, self._executor.router.slots)
-        elif asked is None:
+            part = wait_part(request, target_node, self._executor.router.slots)
+        elif target_node is None:
             return self._executor.call(request, timeout_ms)
         else:
-            part = Part(request, asked)
+            part = Part(request, target_node)
         (reply,) = self._executor.replies([part], timeout_ms)
         if isinstance(reply, Exception):
             raise reply
@@ -239,8 +239,8 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
             raise_on_error: Raise ``PipelineError`` if any command fails. If false, each error is returned in
                 place of that command's result.
         """
-        kind = Transaction if transaction else Pipeline
-        return kind(self._executor, raise_on_error=raise_on_error)
+        factory = Transaction if transaction else Pipeline
+        return factory(self._executor, raise_on_error=raise_on_error)
 
     def transaction(
         self,
@@ -340,8 +340,8 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
             PlainLock,  # lazy import: the lock modules import the client
         )
 
-        kind: Any = lock_class or PlainLock
-        made: PlainLock = kind(
+        factory: Any = lock_class or PlainLock
+        lock: PlainLock = factory(
             self,
             name,
             timeout=timeout,
@@ -351,7 +351,7 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
             thread_local=thread_local,
             raise_on_release_error=raise_on_release_error,
         )
-        return made
+        return lock
 
     def pubsub(self, *, ignore_subscribe_messages: bool = False) -> PubSub:
         """Create a Pub/Sub subscriber. See :class:`PubSub`."""

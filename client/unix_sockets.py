@@ -49,8 +49,8 @@ class UnixSockets:
         return None
 
     def handle_discovery_reply(self, address: Address, reply: Any, own_address: str) -> None:
-        """Process a node's reply to :data:`DISCOVERY_COMMAND`: record its socket, or verify it if already connected to
-        it.
+        """Process a node's reply to :data:`DISCOVERY_COMMAND`: record its socket, or verify it if already
+        connected to it.
 
         The socket is recorded only if the node sees the client at ``own_address``, so that an intermediary
         such as a proxy is never bypassed.

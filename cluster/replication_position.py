@@ -52,8 +52,8 @@ def is_up_to_date(
     Args:
         replica: The report on the replica's current incarnation, or None if there is none.
         primary: The shard's primary incarnation. If None, no replica is up to date.
-        primary_report: The report on the primary. If None, its host is unreachable, and a connected replication link
-            is accepted as sufficient.
+        primary_report: The report on the primary. If None, its host is unreachable, and a connected
+            replication link is accepted as sufficient.
     """
     if replica is None or primary is None or not replica.is_connected or replica.data is None:
         return False

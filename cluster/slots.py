@@ -102,7 +102,9 @@ def bitmap(ranges: Iterable[SlotRange]) -> bytes:
 
 
 def are_within(ranges: Iterable[SlotRange], others: tuple[SlotRange, ...]) -> bool:
-    """Whether every slot of `ranges` is in `others`, which must be normalized (see :func:`are_normalized`)."""
+    """Whether every slot of `ranges` is in `others`, which must be normalized (see
+    :func:`are_normalized`).
+    """
     return all(
         any(outer.start <= inner.start and inner.end <= outer.end for outer in others) for inner in ranges
     )

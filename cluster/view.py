@@ -103,8 +103,8 @@ NOTHING_ANNOUNCED = AnnouncedAddress()
 class SlotImport:
     """An atomic slot migration into a shard. The slots belong to `source` until the import completes.
 
-    `import_id` is a unique id that is never reused. The source may be directed to pause writes to the slots for
-    map version `pause_version`. It resumes when `pause_version` advances or the import ends.
+    `import_id` is a unique id that is never reused. The source may be directed to pause writes to the slots
+    for map version `pause_version`. It resumes when `pause_version` advances or the import ends.
     """
 
     import_id: int = attrs.field(validator=is_counter)

@@ -66,7 +66,9 @@ class FailoverRecord:
 
 
 def failover_record(change: PrimaryChange, cluster_map: ClusterMap, **observed: object) -> FailoverRecord:
-    """Build the record of a primary change. `observed` supplies the fields that the controller does not know."""
+    """Build the record of a primary change. `observed` supplies the fields that the controller does not
+    know.
+    """
     names = {member.node_id: member.name for member in cluster_map.members}
     shard = cluster_map.shards_by_id[change.shard_id]
     before_id = "" if change.old_primary is None else change.old_primary.node_id

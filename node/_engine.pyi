@@ -225,7 +225,8 @@ class Engine:
         """
 
     def attach_tls(self, fd: int, tls: TlsLink) -> None:
-        """Attach a TLS session to a connection that is then passed to :meth:`attach_primary_link` or :meth:`export_slots`.
+        """Attach a TLS session to a connection that is then passed to :meth:`attach_primary_link` or
+        :meth:`export_slots`.
 
         Raises `EngineError` if the session has already been attached.
         """
@@ -395,8 +396,8 @@ class Engine:
         """Record the subscriptions that another node has added and removed.
 
         ``link`` names the link to that node. Several nodes may share a link, on which each message is then
-        sent only once. Until the link's first :meth:`attach_outgoing_link`, messages are buffered up to a limit. Raises
-        `ValueError` for an unknown topic.
+        sent only once. Until the link's first :meth:`attach_outgoing_link`, messages are buffered up to a
+        limit. Raises `ValueError` for an unknown topic.
         """
 
     def begin_peer_resync(self, node_id: str) -> None:
@@ -427,9 +428,9 @@ class Engine:
     def set_primary(self, host: str, port: int) -> None:
         """Become a replica of this primary. Raises `EngineError`.
 
-        The link is down until :meth:`attach_primary_link` is called. Writes get READONLY errors, ROLE and INFO report the
-        new role, and expired keys are hidden but not deleted. Existing data is kept until a full sync
-        completes.
+        The link is down until :meth:`attach_primary_link` is called. Writes get READONLY errors, ROLE and
+        INFO report the new role, and expired keys are hidden but not deleted. Existing data is kept until a
+        full sync completes.
         """
 
     def become_primary(self) -> None:

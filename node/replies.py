@@ -35,5 +35,5 @@ class NoReply:
 OK: Final = SimpleString("OK")
 NO_REPLY: Final = NoReply()
 
-PlainValue: TypeAlias = str | bytes | int | Sequence["Plain"] | Mapping[str, "Plain"] | None
+PlainValue: TypeAlias = str | bytes | int | Sequence["PlainValue"] | Mapping[str, "PlainValue"] | None
 CommandReply: TypeAlias = SimpleString | VerbatimString | NoReply | PlainValue

@@ -149,7 +149,8 @@ class Comparison:
             different = await self._find_differences(list(different))
         for key, (on_source, on_target) in different.items():
             raise VerificationError(
-                f"key {key!r} differs: it is {_describe_value(on_source)} on the source and {_describe_value(on_target)} in the cluster"
+                f"key {key!r} differs: it is {_describe_value(on_source)} on the source and "
+                f"{_describe_value(on_target)} in the cluster"
             )
         return VerificationResult(
             keys=await count_keys(self._source),

@@ -173,7 +173,9 @@ class Verifier:
 
 
 def verify(options: ClientOptions, check: Callable[[Verifier], T]) -> T:
-    """Retry `check` for up to `WAIT_TIMEOUT_MS` until it passes. Otherwise, re-raise its last `StaleError`."""
+    """Retry `check` for up to `WAIT_TIMEOUT_MS` until it passes. Otherwise, re-raise its last
+    `StaleError`.
+    """
     deadline_ms = clock.monotonic_ms() + WAIT_TIMEOUT_MS
     while True:
         try:

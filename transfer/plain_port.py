@@ -136,7 +136,9 @@ def _preflight(source: Server, target: Server, *, replace: bool) -> Server:
 
 @contextmanager
 def _replicating(source: Server, primary_node: Server) -> Iterator[None]:
-    """Make `primary_node` replicate from the source inside this block, and always promote it again on exit."""
+    """Make `primary_node` replicate from the source inside this block, and always promote it again on
+    exit.
+    """
     names = ("primaryuser", "primaryauth")
     before = [_setting(primary_node, name) for name in names]
     login = ("", *source.login)[-2:] if source.login else ("", "")
@@ -185,7 +187,8 @@ def _verify_caught_up(source: Server, primary_node: Server, pause_ms: int) -> di
         if int(target_info["slave_repl_offset"]) >= int(source_info["master_repl_offset"]):
             if _keys_by_database(source_info) != _keys_by_database(target_info):
                 raise VerificationError(
-                    f"key counts by database differ: the source has {_keys_by_database(source_info)}, the cluster has "
+                    "key counts by database differ: the source has "
+                    f"{_keys_by_database(source_info)}, the cluster has "
                     f"{_keys_by_database(target_info)}"
                 )
             return _keys_by_database(target_info)

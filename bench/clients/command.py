@@ -194,7 +194,8 @@ def _measure(
         f"{name} {results.format_number(best(values))}" for name, values in values_by_client.items()
     )
     console.print(
-        f"{benchmark.name}: {benchmark.title}; best rounds of other clients in {figure.unit}: {best_rounds or 'none'}"
+        f"{benchmark.name}: {benchmark.title}; best rounds of other clients in {figure.unit}: "
+        f"{best_rounds or 'none'}"
     )
     return results.row_result(benchmark, our_rounds, peer_rounds)
 

@@ -1,7 +1,7 @@
 """The table of all benchmarks, with the floor and target of each metric.
 
-To add a benchmark, add an entry to :data:`BENCHMARKS` or to the table for its topic. A new benchmark type needs a
-class in ``kinds.py`` and a runner in ``runners/``.
+To add a benchmark, add an entry to :data:`BENCHMARKS` or to the table for its topic. A new benchmark type
+needs a class in ``kinds.py`` and a runner in ``runners/``.
 """
 
 from typing import Literal

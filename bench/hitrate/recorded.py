@@ -68,7 +68,8 @@ def _read(name: str, lines: Iterable[bytes]) -> Recording:
             keys.append(key_ids.setdefault(key, len(key_ids)))
     if len(malformed) > MALFORMED_FRACTION_MAX * count:
         raise BenchError(
-            f"{name}: {len(malformed):,} of {count:,} lines are not MONITOR output, starting at line {malformed[0]}"
+            f"{name}: {len(malformed):,} of {count:,} lines are not MONITOR output, starting at "
+            f"line {malformed[0]}"
         )
     if not keys:
         raise BenchError(f"{name}: the file contains no key reads to replay")

@@ -67,7 +67,8 @@ def _time_backup_command(server: Server, folder: Path, core: int | None) -> tupl
     keys = send_inline(server.port, b"DBSIZE").removeprefix(b":")
     if process.returncode != 0 or b" %b keys in " % keys not in command_output:
         raise BenchError(
-            f"the backup did not report all {keys.decode()} keys: {command_output.decode(errors='replace').strip()}"
+            f"the backup did not report all {keys.decode()} keys: "
+            f"{command_output.decode(errors='replace').strip()}"
         )
     return end_s - start_s, wait_ms
 

@@ -127,7 +127,9 @@ def measure_running(
     quick: bool,
     cores: Cores,
 ) -> list[list[Measurements]]:
-    """Like :func:`measure`, but on servers that :func:`start_server` started with this benchmark's configuration."""
+    """Like :func:`measure`, but on servers that :func:`start_server` started with this benchmark's
+    configuration.
+    """
     results: list[list[Measurements]] = [[] for _ in servers]
     with pinned(cores.load):
         for server in servers:

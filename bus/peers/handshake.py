@@ -53,8 +53,8 @@ class PeerIdentity:
 
     ``cluster_id`` is None until the host joins a cluster. ``incarnation`` increases with each bus start and
     ``token`` is random; together they distinguish two buses with the same host id. ``knows`` is the protocol
-    level (``MESSAGE_SET_REVISION``). ``version`` is the pycluster version, for display only. ``reads_hidden`` is
-    true if the host can decrypt the output of :meth:`_Handshake.encrypt`.
+    level (``MESSAGE_SET_REVISION``). ``version`` is the pycluster version, for display only. ``reads_hidden``
+    is true if the host can decrypt the output of :meth:`_Handshake.encrypt`.
     """
 
     host_id: str = attrs.field(validator=is_hex_id)
@@ -343,8 +343,8 @@ class ClientHandshake(_Handshake):
 class ServerHandshake(_Handshake):
     """The server side. Send the output of :meth:`feed` until :attr:`client` is set.
 
-    The client is then authenticated and waits for :meth:`welcome` or :meth:`refuse`. If :attr:`password_share`
-    is set first, call :meth:`finish_password_exchange`.
+    The client is then authenticated and waits for :meth:`welcome` or :meth:`refuse`. If
+    :attr:`password_share` is set first, call :meth:`finish_password_exchange`.
     """
 
     def __init__(self, identity: PeerIdentity, secret: str, nonce: bytes) -> None:

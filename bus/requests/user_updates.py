@@ -27,8 +27,8 @@ class ValidatedChanges:
     def user_update(
         self, sent_settings: ClusterSettings | None, cluster_map: ClusterMap, node_id: NodeId, *, now_ms: int
     ) -> UsersUpdate | None:
-        """Return the update for a node that last received the settings ``sent_settings``, or None if no user has
-        changed.
+        """Return the update for a node that last received the settings ``sent_settings``, or None if no user
+        has changed.
 
         ``sent_settings`` is None if the node has not received any settings yet.
         """

@@ -142,7 +142,9 @@ class HostRunner:
         return f"{COULD_NOT_DECIDE}: {self._disk_error}" if self._disk_error else NO_QUORUM
 
     async def wait_until_coordinator(self) -> bool:
-        """Return whether this host is the coordinator, waiting up to `COMMIT_TIMEOUT_S` for it to be elected."""
+        """Return whether this host is the coordinator, waiting up to `COMMIT_TIMEOUT_S` for it to be
+        elected.
+        """
         with trio.move_on_after(COMMIT_TIMEOUT_S):
             await self.wait_until(lambda: self.host.is_coordinator)
         return self.host.is_coordinator

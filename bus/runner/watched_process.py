@@ -78,7 +78,9 @@ class WatchedProcess:
         return None if self.page is None else self.page.read()
 
     def final_offsets(self, incarnation: Incarnation) -> FinalPosition | None:
-        """Return the final replication offset. The process must have exited and must belong to `incarnation`."""
+        """Return the final replication offset. The process must have exited and must belong to
+        `incarnation`.
+        """
         heartbeat = self.read_heartbeat()
         if heartbeat is None:
             return None

@@ -62,10 +62,10 @@ class Iteration(ABC, Generic[V]):
             while (args := cursor.next_command()) is not None:
                 yield from cursor.advance(self.execute(*args, node=node))
 
-    def _scan_items(self, scan: Any, name: Argument, **how: Any) -> Iterator[Any]:
+    def _scan_items(self, scan: Any, name: Argument, **scan_options: Any) -> Iterator[Any]:
         cursor = None
         while cursor != 0:
-            cursor, page = scan(name, cursor or 0, **how)
+            cursor, page = scan(name, cursor or 0, **scan_options)
             yield from page_items(page)
 
     def hscan_iter(

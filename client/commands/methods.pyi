@@ -2838,8 +2838,8 @@ class _BlockingStreamCommands(Generic[V]):
     def xpending(self, name: Argument, groupname: Argument) -> dict[str, Any]:
         """Return a summary of a consumer group's pending entries.
 
-        The dict holds their number (``pending``), their lowest and highest IDs (``min``, ``max``) and the
-        count for each consumer (``consumers``).
+        The dict holds their number (``pending_summary``), their lowest and highest IDs (``min``, ``max``) and
+        the count for each consumer (``consumers``).
         """
     def xpending_range(
         self,
@@ -2990,8 +2990,8 @@ class _AsyncStreamCommands(Generic[V]):
     async def xpending(self, name: Argument, groupname: Argument) -> dict[str, Any]:
         """Return a summary of a consumer group's pending entries.
 
-        The dict holds their number (``pending``), their lowest and highest IDs (``min``, ``max``) and the
-        count for each consumer (``consumers``).
+        The dict holds their number (``pending_summary``), their lowest and highest IDs (``min``, ``max``) and
+        the count for each consumer (``consumers``).
         """
     async def xpending_range(
         self,
@@ -3142,8 +3142,8 @@ class _QueuedStreamCommands(Generic[V]):
     def xpending(self, name: Argument, groupname: Argument) -> Queued[dict[str, Any]]:
         """Return a summary of a consumer group's pending entries.
 
-        The dict holds their number (``pending``), their lowest and highest IDs (``min``, ``max``) and the
-        count for each consumer (``consumers``).
+        The dict holds their number (``pending_summary``), their lowest and highest IDs (``min``, ``max``) and
+        the count for each consumer (``consumers``).
         """
     def xpending_range(
         self,

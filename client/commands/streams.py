@@ -156,8 +156,8 @@ class StreamCommands(CommandSet[V]):
     def xpending(self, name: Argument, groupname: Argument) -> Request[dict[str, Any]]:
         """Return a summary of a consumer group's pending entries.
 
-        The dict holds their number (``pending_summary``), their lowest and highest IDs (``min``, ``max``) and the
-        count for each consumer (``consumers``).
+        The dict holds their number (``pending_summary``), their lowest and highest IDs (``min``, ``max``) and
+        the count for each consumer (``consumers``).
         """
         return request("XPENDING", name, groupname, decode=replies.pending_summary)
 

@@ -47,7 +47,8 @@ class AsyncConnection(Channel):
 
         Raises:
             ConnectionFailedError: the node is not listening, timed out, or refused the connection.
-            AuthenticationError, LoadingError: see :func:`~pycluster.client.connections.handshake.handshake_steps`.
+                AuthenticationError, LoadingError: see
+                :func:`~pycluster.client.connections.handshake.handshake_steps`.
         """
         remaining_s = anyio.current_effective_deadline() - anyio.current_time()
         limit_s = min(remaining_s / 2, options.connect_timeout_s)

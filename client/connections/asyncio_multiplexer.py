@@ -12,8 +12,8 @@ from pycluster.client.errors import ClusterError
 
 
 class AsyncioMultiplexer(Multiplexer):
-    """The asyncio implementation of :class:`~pycluster.client.connections.multiplexer.Multiplexer`. Each call waits on a
-    future.
+    """The asyncio implementation of :class:`~pycluster.client.connections.multiplexer.Multiplexer`. Each call
+    waits on a future.
     """
 
     def __init__(self, connection: AsyncConnection, timeout_ms: int) -> None:

@@ -77,7 +77,8 @@ class Connection(Channel):
 
         Raises:
             ConnectionFailedError: the node is not listening, timed out, or refused the connection.
-            AuthenticationError, LoadingError: see :func:`~pycluster.client.connections.handshake.handshake_steps`.
+                AuthenticationError, LoadingError: see
+                :func:`~pycluster.client.connections.handshake.handshake_steps`.
         """
         now_ms = clock.monotonic_ms()
         deadline_ms = now_ms + min((deadline_ms - now_ms) // 2, options.connect_timeout_ms)

@@ -85,7 +85,8 @@ class Multiplexer(ABC):
 
     Attributes:
         closed: Whether the connection has stopped accepting commands.
-        unresponsive: Whether no data has arrived since the oldest awaited command was sent, as of the last check.
+        unresponsive: Whether no data has arrived since the oldest awaited command was sent, as of the last
+            check.
     """
 
     def __init__(self, connection: AsyncConnection, timeout_ms: int) -> None:
@@ -124,7 +125,9 @@ class Multiplexer(ABC):
 
     @abstractmethod
     def wait_reply(self, call: Call) -> Awaitable[Any]:
-        """Wait for the reply to a call started with :meth:`submit`. Returns and raises like :meth:`request`."""
+        """Wait for the reply to a call started with :meth:`submit`. Returns and raises like
+        :meth:`request`.
+        """
 
     @abstractmethod
     def cancel(self, call: Call) -> None:

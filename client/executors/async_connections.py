@@ -28,8 +28,8 @@ class AsyncConnections:
     Attributes:
         options: The client's settings.
         multiplexers: One multiplexed connection per node, for single commands.
-        batch_multiplexers: A second one per node, for small batches, so that long batch replies do not delay single
-            commands.
+        batch_multiplexers: A second one per node, for small batches, so that long batch replies do not delay
+            single commands.
         closed: Whether the client has been closed.
     """
 

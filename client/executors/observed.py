@@ -50,8 +50,8 @@ class ObservedExecutor(Executor):
             errors += batch.errors
 
     def transaction(self) -> AbstractContextManager[Any]:
-        listened = self._telemetry.is_enabled()
-        return self._telemetry.operation("MULTI") if listened else super().transaction()
+        is_enabled = self._telemetry.is_enabled()
+        return self._telemetry.operation("MULTI") if is_enabled else super().transaction()
 
     def observe_commands(
         self, commands: Sequence[Sequence[Argument]]

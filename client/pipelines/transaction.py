@@ -58,10 +58,10 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
             step = next(steps)
             while True:
                 if isinstance(step, Exchange):
-                    answer: Any = self._exchange(step)
+                    reply: Any = self._exchange(step)
                 else:
-                    (answer,) = self._executor.replies([step], self._executor.options.timeout_ms)
-                step = steps.send(answer)
+                    (reply,) = self._executor.replies([step], self._executor.options.timeout_ms)
+                step = steps.send(reply)
         except StopIteration as stop:
             if self._watch_node is None and self._pool is not None and self._borrowed:
                 self._pool.release(self._borrowed)

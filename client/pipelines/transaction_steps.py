@@ -51,7 +51,9 @@ class Exchange:
 
 
 Steps: TypeAlias = Generator[Exchange | Part, Any, R]
-"""Yields commands to send and receives the replies: a list for a `Exchange`, or a single reply for a `Part`."""
+"""Yields commands to send and receives the replies: a list for a `Exchange`, or a single reply for a
+`Part`.
+"""
 
 RETRYABLE_ERRORS: Final = (WatchError, MovedError, AskError, TryAgainError, ConnectionFailedError)
 """Errors that guarantee nothing was executed, so ``transaction`` can retry."""

@@ -1,8 +1,8 @@
 """Request objects, and the machinery that turns one command definition into a method of every client.
 
 Each command is written once, as a :class:`CommandSet` method that only builds an :class:`Operation`. Each
-client implements :meth:`OperationRunner.run` to execute or queue that operation. Type checkers and editors use
-``commands/methods.pyi``, which is generated from the same definitions.
+client implements :meth:`OperationRunner.run` to execute or queue that operation. Type checkers and editors
+use ``commands/methods.pyi``, which is generated from the same definitions.
 """
 
 from __future__ import annotations

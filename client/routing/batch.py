@@ -122,8 +122,8 @@ class Batch:
     """Commands that share a deadline.
 
     While :meth:`has_pending` is true, the executor sleeps for :meth:`wait_ms`, sends each group from
-    :meth:`node_batches` to its node, and passes the replies to :meth:`handle_replies`. Commands for the same node stay in
-    order.
+    :meth:`node_batches` to its node, and passes the replies to :meth:`handle_replies`. Commands for the same
+    node stay in order.
 
     Attributes:
         retries_max: The retry limit per command, or None to use the client's setting.

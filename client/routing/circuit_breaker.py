@@ -67,7 +67,8 @@ PROBE_BUDGET: Final = RetryBudget(500, 2)
 
 @attrs.frozen
 class Probe:
-    """Permission for one caller to probe for recovery. Report the result to :meth:`CircuitBreaker.record_probe`.
+    """Permission for one caller to probe for recovery. Report the result to
+    :meth:`CircuitBreaker.record_probe`.
 
     Attributes:
         node: The unavailable node, or None for the entire cluster.

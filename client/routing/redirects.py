@@ -62,8 +62,8 @@ class RetryRule:
         retry: Whether the command is retried.
         asking: Whether ASKING is sent before the retry.
         refresh: Whether the slot table is probably stale.
-        maybe_executed: Whether the command may already have been executed, in which case it is retried only if that
-            is safe.
+        maybe_executed: Whether the command may already have been executed, in which case it is retried only
+            if that is safe.
     """
 
     retry: bool = True
@@ -107,7 +107,9 @@ _NODE_DOWN: Final = (FailureKind.UNREACHABLE, FailureKind.CONNECTION_LOST)
 
 
 def classify(error: Exception) -> FailureKind:
-    """Map an error to its :class:`FailureKind`. An error that is neither a redirect nor transient is ``FINAL``."""
+    """Map an error to its :class:`FailureKind`. An error that is neither a redirect nor transient is
+    ``FINAL``.
+    """
     return _FAILURE_KINDS.get(type(error), FailureKind.FINAL)
 
 

@@ -130,7 +130,8 @@ class Router:
     def request_for(
         self, args: tuple[Argument, ...], *, access: Access | None = None, binary: bool = False
     ) -> Request[Any] | None:
-        """Build the request for a command, or return None if the caller must use :meth:`discover_request` instead.
+        """Build the request for a command, or return None if the caller must use :meth:`discover_request`
+        instead.
 
         Raises:
             UnsupportedCommandError: The command would change the state of a pooled connection.

@@ -191,8 +191,8 @@ class RefreshPolicy:
     refresh runs per interval.
 
     Attributes:
-        unresponsive: The nodes on which a command has timed out since the last refresh. Other nodes may know of a
-            failover, so the table is refreshed before the next command is sent to one of these.
+        unresponsive: The nodes on which a command has timed out since the last refresh. Other nodes may know
+            of a failover, so the table is refreshed before the next command is sent to one of these.
         is_failing: Whether the last refresh failed to get a table from any node.
     """
 
@@ -206,7 +206,8 @@ class RefreshPolicy:
     def request(self, preferred: Address | None = None, *, unresponsive: Address | None = None) -> None:
         """Request a refresh.
 
-        ``preferred`` is a node that probably has a newer table, and ``unresponsive`` is a node that timed out.
+        ``preferred`` is a node that probably has a newer table, and ``unresponsive`` is a node that timed
+        out.
         """
         self._requested = True
         if unresponsive is not None:

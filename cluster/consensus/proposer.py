@@ -88,8 +88,8 @@ class _Leading:
         proposed: The map that is in flight to the acceptors; None while idle.
         accepted_by: The acceptors that have the newest version on disk.
         last_contact_ms: When each acceptor last replied.
-        voters_frozen_until_ms: The voters must not change before this time, because a lease granted by the previous
-            voters may still be valid.
+        voters_frozen_until_ms: The voters must not change before this time, because a lease granted by the
+            previous voters may still be valid.
         batch: The proposals included in `proposed`.
     """
 
@@ -173,8 +173,8 @@ class Coordinator:
         return True
 
     def compensate_for_stall(self, stall_ms: int, *, now_ms: int) -> None:
-        """Extend the timeouts after this host was stalled for `stall_ms`, so that peers are not blamed for the
-        gap.
+        """Extend the timeouts after this host was stalled for `stall_ms`, so that peers are not blamed for
+        the gap.
         """
         self._last_heartbeat_ms = min(self._last_heartbeat_ms + stall_ms, now_ms)
         if isinstance(self._state, _Leading):

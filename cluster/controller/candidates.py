@@ -27,7 +27,8 @@ class Candidates:
     Attributes:
         reported: Incarnations that no longer receive data from the old primary, with their replication state.
         pending: Incarnations that have not yet confirmed the fence and reported their final offset.
-        eligible: The subset of `reported` that can be promoted at once without losing more than the mode allows.
+        eligible: The subset of `reported` that can be promoted at once without losing more than the mode
+            allows.
         barred: Replicas that `cluster-replica-no-failover` excludes from automatic promotion.
     """
 

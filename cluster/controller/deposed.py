@@ -10,7 +10,9 @@ from pycluster.cluster.view import LinkState, NodeId
 
 
 class HostState(Protocol):
-    """The part of a host's state that `DeposedPrimaries` reads: the committed cluster map and the local nodes."""
+    """The part of a host's state that `DeposedPrimaries` reads: the committed cluster map and the local
+    nodes.
+    """
 
     cluster_map: ClusterMap
     nodes: NodeHealth

@@ -300,8 +300,8 @@ def _barred_wait_reason(
     names = display_names(members)
     barred_names = ", ".join(sorted(names[incarnation.node_id] for incarnation in barred))
     return (
-        f"{names.get(shard.primary_id, 'its primary')}, because cluster-replica-no-failover prevents promoting "
-        f"{barred_names}"
+        f"{names.get(shard.primary_id, 'its primary')}, because cluster-replica-no-failover "
+        f"prevents promoting {barred_names}"
     )
 
 

@@ -54,7 +54,8 @@ def is_spared(
     if shard is None or shard.primary is None or rules.fsync_always:
         return False
     if needs_lease and node_state.link is not LinkState.CONNECTED:
-        # Until this node reports its entry version, it blocks the lease of the whole host; see `DeposedPrimaries`.
+        # Until this node reports its entry version, it blocks the lease of the whole host; see
+        # `DeposedPrimaries`.
         return False
     if node_state.incarnation == shard.primary:
         is_within_limit = node_state.unresponsive_ms < PRIMARY_SPARE_TIMEOUTS * rules.node_timeout_ms

@@ -116,8 +116,8 @@ class Migration:
             cluster_map: The latest committed cluster map.
             incarnations: The reported state of all incarnations.
             is_stable: Neither shard has a failover or switchover in progress.
-            has_replica: The target has an in-sync replica, or cannot get one. Otherwise the cutover waits: the
-                source deletes its keys afterwards, which would leave the data in a single process.
+            has_replica: The target has an in-sync replica, or cannot get one. Otherwise the cutover waits:
+                the source deletes its keys afterwards, which would leave the data in a single process.
             now_ms: The monotonic time.
         """
         source, target = cluster_map.shards_by_id.get(self.source), cluster_map.shards_by_id.get(self.target)

@@ -64,8 +64,8 @@ class HostRecord(_Record):
 
     Attributes:
         is_fenced: The host is fenced: no voter renews its lease, so that its primaries can be replaced.
-        fence_changed_version: The map version that last changed `is_fenced`. The host gets no lease until it has
-            applied this version.
+        fence_changed_version: The map version that last changed `is_fenced`. The host gets no lease until it
+            has applied this version.
     """
 
     host_id: HostId = attrs.field(validator=is_hex_id)
@@ -99,10 +99,10 @@ class ShardRecord(_Record):
         entry_version: The map version that last changed anything in this record. A change quotes it as its
             precondition.
         primary_id: The node that is the primary, or was most recently.
-        primary_run_id: The run id of the primary's incarnation that may accept writes. If None, no process may
-            write until one is promoted.
-        in_sync_set: The in-sync set: replica incarnations with a complete copy of the data. The next primary is
-            chosen from them, and in acknowledged mode only they acknowledge writes.
+        primary_run_id: The run id of the primary's incarnation that may accept writes. If None, no process
+            may write until one is promoted.
+        in_sync_set: The in-sync set: replica incarnations with a complete copy of the data. The next primary
+            is chosen from them, and in acknowledged mode only they acknowledge writes.
         is_new: The shard has never had a primary incarnation, so there is no data to lose.
         plain_port: The port for clients that are not cluster-aware; 0 for a shard that serves slots.
         imports: Slots being migrated to this shard. They belong to their source until one change transfers

@@ -27,10 +27,11 @@ R = TypeVar("R", HostRecord, MemberRecord, ShardRecord)
 )
 @attrs.frozen(kw_only=True)
 class MapDelta:
-    """The delta from map version `base_version` to `version`. New records are appended after the existing ones.
+    """The delta from map version `base_version` to `version`. New records are appended after the existing
+    ones.
 
-    `digest` is the digest of the complete resulting map. The other fields are as in :class:`ClusterMap`, except
-    that `settings` is None if the cluster-wide settings are unchanged.
+    `digest` is the digest of the complete resulting map. The other fields are as in :class:`ClusterMap`,
+    except that `settings` is None if the cluster-wide settings are unchanged.
     """
 
     base_version: int = attrs.field(validator=is_counter)

@@ -7,7 +7,9 @@ from pycluster.cluster.map.cluster_map import VOTERS_MAX, ClusterMap, HostId
 
 CHECK_INTERVAL_MS = 1_200
 JOINT_QUORUM_RETRY_MS = 250
-"""The time within which a map version is normally committed. `LeaveJointQuorum` is proposed again after it."""
+"""The time within which a map version is normally committed. `LeaveJointQuorum` is proposed again after
+it.
+"""
 RESPONSIVE_WITHIN_MS = 1_000
 """Only a host that has responded within this time can be made a voter."""
 REPLACE_AFTER_MS = 60_000

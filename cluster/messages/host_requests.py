@@ -63,8 +63,8 @@ class RestartStatusRequest:
 @wire_names(is_done="is_over")
 @attrs.frozen(kw_only=True)
 class RestartStatus:
-    """The reply to `RestartHost` and `RestartStatusRequest`: the steps done so far, and whether the restart has
-    finished.
+    """The reply to `RestartHost` and `RestartStatusRequest`: the steps done so far, and whether the restart
+    has finished.
 
     `problem` explains why the restart was aborted, or why the host is not responding, which may be temporary.
     """

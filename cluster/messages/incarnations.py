@@ -58,24 +58,25 @@ class ReplicationState:
     """The replication state that an incarnation reports about itself.
 
     Attributes:
-        upstream_run_id: The run id of the primary that it has fully synced with and is replicating from, or None.
+        upstream_run_id: The run id of the primary that it has fully synced with and is replicating from, or
+            None.
         replication_id: The replication id that `offset` refers to.
         offset: The number of bytes of the replication stream that it has applied.
         keys_count: The number of keys that it holds.
         written_unix_ms: When its data was last current: the time at which its replication link ended, or at
             which the files that it loaded were written. None if neither is known.
-        fence_version: The shard entry version at which it was fenced and reported its offset. It accepts nothing from
-            its primary until there is a later version.
+        fence_version: The shard entry version at which it was fenced and reported its offset. It accepts
+            nothing from its primary until there is a later version.
         pause_version: The shard entry version at which it was directed to pause writes.
-        caught_up_set: A proposed in-sync set in which enough replicas now have every write that this primary has
-            acknowledged, so that the set can be committed.
+        caught_up_set: A proposed in-sync set in which enough replicas now have every write that this primary
+            has acknowledged, so that the set can be committed.
         supports_migration: It supports exporting and importing slots.
         export: The progress of its slot export, if there is one.
         entry_version: The shard entry version that it has applied; 0 if not reported.
         data_version: The latest shard entry version in which it was the primary or had all of the primary's
             data. The data files record it too. 0 if unknown.
-        up_to_date_replicas: For a primary, the replicas that have everything it had `COUNTS_WITHIN_MS` ago. None if not
-            reported, as in earlier releases.
+        up_to_date_replicas: For a primary, the replicas that have everything it had `COUNTS_WITHIN_MS` ago.
+            None if not reported, as in earlier releases.
         write_error: The reason why it would refuse writes as a primary, such as a full disk; empty if none.
         no_failover: As a replica, it may only be promoted manually.
         is_syncing: It is receiving a full sync.
@@ -165,7 +166,8 @@ class ReplicationStateUpdate:
 class CleanShutdown:
     """A node's last message to its bus: it has stopped accepting writes and is shutting down cleanly.
 
-    `is_persisted` means that all its data is saved in a file, so a failover should wait for its next incarnation.
+    `is_persisted` means that all its data is saved in a file, so a failover should wait for its next
+    incarnation.
     """
 
     wire_name = "EndsInOrder"
@@ -178,7 +180,8 @@ class CleanShutdown:
 @wire_names(request_id="number", promote_self="to_me")
 @attrs.frozen(kw_only=True)
 class SwitchoverRequest:
-    """A node's request for a switchover of its shard: to itself, or to any replica if `promote_self` is false.
+    """A node's request for a switchover of its shard: to itself, or to any replica if `promote_self` is
+    false.
 
     `is_forced` accepts the loss of acknowledged writes if there is no other way.
     """
@@ -194,7 +197,9 @@ class SwitchoverRequest:
 @wire_names(request_id="number", creates_shard="begins")
 @attrs.frozen(kw_only=True)
 class MoveRequest:
-    """A replica's request to move to another shard or, if `creates_shard` is set, to a new shard without slots."""
+    """A replica's request to move to another shard or, if `creates_shard` is set, to a new shard without
+    slots.
+    """
 
     wire_name = "MoveRequest"
 
@@ -228,12 +233,12 @@ class NodeDirective:
     """A directive from the coordinator to an incarnation. The node replies every time, even to a duplicate.
 
     Attributes:
-        fence_version: Stop replicating from the primary and report the offset. The value is the shard entry version
-            for which the fence holds; 0 for no fence.
+        fence_version: Stop replicating from the primary and report the offset. The value is the shard entry
+            version for which the fence holds; 0 for no fence.
         until_offset: Apply the fence once this offset is reached; 0 to apply it when no more data arrives.
         pause_version: Pause writes and report the offset. The value is a shard entry version too.
-        proposed_in_sync_set: A proposed in-sync set. Require enough acknowledgements from these replicas as well, and
-            report when they have every acknowledged write.
+        proposed_in_sync_set: A proposed in-sync set. Require enough acknowledgements from these replicas as
+            well, and report when they have every acknowledged write.
         probe: Try to connect to the shard's other nodes, and report the result under this round number; 0 for
             no probe. A probe directive has no other field set.
     """
@@ -260,7 +265,8 @@ class ExportDirective:
         import_id: The id of the import.
         slots: The slots to send.
         target: The node that receives them.
-        pause_version: Pause writes to these slots. The value is the import's `since` version; 0 for no pause yet.
+        pause_version: Pause writes to these slots. The value is the import's `since` version; 0 for no pause
+            yet.
     """
 
     wire_name = "ExportErrand"

@@ -39,9 +39,9 @@ class ClusterInfoReply:
         replicas: The number of replicas per primary that the cluster was created with.
         settings: The node settings, by Redis name.
         secret: The secret with which nodes authenticate to each other. Buses use a different one.
-        encrypted_secrets: `settings` and `secret` as encrypted :class:`ClusterSecrets`, if the requester supports
-            encryption. The two plaintext fields are then empty. A host that authenticates by password
-            receives neither.
+        encrypted_secrets: `settings` and `secret` as encrypted :class:`ClusterSecrets`, if the requester
+            supports encryption. The two plaintext fields are then empty. A host that authenticates by
+            password receives neither.
         cache: The memory budget that the nodes of a host share. If empty, each node uses its own settings.
         port_settings: The setting overrides for the nodes behind each plain port, by port.
         memcached_ports: The memcached ports, in the format of `cluster.json`.
@@ -106,7 +106,8 @@ class NodeSlots:
 class JoinRequest:
     """Requests that the sending host and its nodes be added to the cluster.
 
-    `contacted_address` is the address at which the sender reached the receiver, which may not know its own address.
+    `contacted_address` is the address at which the sender reached the receiver, which may not know its own
+    address.
     """
 
     wire_name = "JoinRequest"
@@ -122,7 +123,8 @@ class JoinRequest:
 class JoinReply:
     """The reply to `JoinRequest`: the first cluster map that includes the new host, or an error.
 
-    A host that authenticated by password also receives the cluster's secrets, encrypted in `encrypted_secrets`.
+    A host that authenticated by password also receives the cluster's secrets, encrypted in
+    `encrypted_secrets`.
     """
 
     wire_name = "JoinAnswer"

@@ -102,8 +102,8 @@ def decode(frame: dict[str, Any]) -> object:
 class NodeHello:
     """A node's first message: it identifies the process and the address at which it serves clients.
 
-    It is sent again when the announced address changes. `heartbeat_page_fd` is the file descriptor of the heartbeat
-    page in the node's process.
+    It is sent again when the announced address changes. `heartbeat_page_fd` is the file descriptor of the
+    heartbeat page in the node's process.
     """
 
     wire_name = "NodeHello"
@@ -170,8 +170,8 @@ class HelloRefused:
 class TopologyUpdate:
     """The changes to the view since the version that was last sent to this node.
 
-    The records in `nodes` are added or replace those with the same ids, and `removed` lists the removed nodes.
-    Updates for a node that reads slowly are coalesced into one message.
+    The records in `nodes` are added or replace those with the same ids, and `removed` lists the removed
+    nodes. Updates for a node that reads slowly are coalesced into one message.
     """
 
     wire_name = "TopologyUpdate"

@@ -212,7 +212,8 @@ class LeaseRequest:
     Attributes:
         version: The map version that the host has applied.
         got_recent_reply: The host has recently received a reply from this voter.
-        ballot_fingerprint: The fingerprint of the ballot of the coordinator that the host follows; 0 if not reported.
+        ballot_fingerprint: The fingerprint of the ballot of the coordinator that the host follows; 0 if not
+            reported.
     """
 
     wire_name = "LeaseRequest"
@@ -345,7 +346,8 @@ class NodeGossip:
 
     Attributes:
         seq: The sequence number of the host's update that last changed this state.
-        is_unresponsive: The last health check found no heartbeat. This is known long before the node is PFAIL.
+        is_unresponsive: The last health check found no heartbeat. This is known long before the node is
+            PFAIL.
         is_loading: The node is loading its files or a full sync.
         replication_fault: Only set for a primary.
     """
@@ -403,7 +405,9 @@ class GossipVersionVector:
 @message_class
 @attrs.frozen(kw_only=True)
 class GossipDigest:
-    """A digest of the sender's version vector. A host whose digest differs replies with `GossipVersionVector`."""
+    """A digest of the sender's version vector. A host whose digest differs replies with
+    `GossipVersionVector`.
+    """
 
     wire_name = "NewsDigest"
 

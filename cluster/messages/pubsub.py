@@ -63,7 +63,9 @@ class SubscriptionsComplete:
 @message_class
 @attrs.frozen(kw_only=True)
 class PeerListingBegin:
-    """Forwards another node's `SubscriptionsBegin`. Its previous listing stays valid until `PeerListingComplete`."""
+    """Forwards another node's `SubscriptionsBegin`. Its previous listing stays valid until
+    `PeerListingComplete`.
+    """
 
     wire_name = "PeerBegins"
 
@@ -110,7 +112,8 @@ class PeerDisconnected:
 @message_class
 @attrs.frozen(kw_only=True)
 class SubscriptionBarrier:
-    """A barrier: requests a `SubscriptionBarrierAck` once all earlier subscription messages have been applied.
+    """A barrier: requests a `SubscriptionBarrierAck` once all earlier subscription messages have been
+    applied.
 
     Sent by the bus, it covers the receiving node. Sent by a node, it covers all other connected nodes.
     """

@@ -33,7 +33,9 @@ def parse_range(
     *,
     error_template: str = "start slot number {} is greater than end slot number {}",
 ) -> range:
-    """Parse a slot range. Raises `CommandError`, with the ``error_template`` template if the range is reversed."""
+    """Parse a slot range. Raises `CommandError`, with the ``error_template`` template if the range is
+    reversed.
+    """
     start, end = parse_slot(first), parse_slot(last)
     if start > end:
         raise CommandError(f"ERR {error_template.format(start, end)}")
@@ -57,8 +59,8 @@ def slots_to_change(view: ClusterView, requested: Iterable[int], *, are_owned: b
 
 
 def primary_by_id(view: ClusterView, argument: bytes, *, unknown_prefix: str) -> NodeRecord:
-    """Return the primary with this node id. Raises `CommandError`, prefixed with ``unknown_prefix`` for an unknown
-    id.
+    """Return the primary with this node id. Raises `CommandError`, prefixed with ``unknown_prefix`` for an
+    unknown id.
     """
     text = argument.decode("utf-8", "replace")
     record = view.get(text)

@@ -107,8 +107,8 @@ class ShutdownCoordinator:
     async def switch_over(self, *, wait_for_sync: bool) -> str:
         """Switch over to a replica. Return an error message, or an empty string on success.
 
-        With ``wait_for_sync``, the node keeps serving while a replica syncs. Writes pause once the replica has
-        nearly caught up.
+        With ``wait_for_sync``, the node keeps serving while a replica syncs. Writes pause once the replica
+        has nearly caught up.
         """
         began_s, last_progress_s, is_waiting = trio.current_time(), -inf, False
         try:

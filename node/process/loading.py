@@ -75,8 +75,8 @@ def find(
     """Return the data that a node must load from `directory` at startup, or None if there is none.
 
     The settings determine the file, unless another one is known to be newer. If ``is_member`` is true, the
-    restart file of the previous incarnation is considered too. ``former_shards`` lists shards that the node no longer
-    belongs to; their data is used only as a last resort.
+    restart file of the previous incarnation is considered too. ``former_shards`` lists shards that the node
+    no longer belongs to; their data is used only as a last resort.
 
     Raises:
         OSError: a file cannot be read.

@@ -104,9 +104,9 @@ def former_shards(directory: Path) -> frozenset[ShardId]:
 class _MoveRecord(NamedTuple):
     """A node's persistent record of its moves between shards.
 
-    ``former_shards`` lists the shards whose data is now obsolete. ``since_ms`` applies to files without a shard id,
-    such as those from older versions: files written since then belong to the current shard. It is negative if
-    none do yet.
+    ``former_shards`` lists the shards whose data is now obsolete. ``since_ms`` applies to files without a
+    shard id, such as those from older versions: files written since then belong to the current shard. It is
+    negative if none do yet.
     """
 
     since_ms: int

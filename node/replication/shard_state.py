@@ -327,7 +327,9 @@ class ShardState:
             self._next_in_sync_set = replicas
 
     async def _drain_stream(self, until_offset: int) -> None:
-        """Apply the primary's stream up to the offset `until_offset`, or until it is idle if `until_offset` is 0."""
+        """Apply the primary's stream up to the offset `until_offset`, or until it is idle if `until_offset`
+        is 0.
+        """
         offset = -1
 
         def is_drained() -> bool:

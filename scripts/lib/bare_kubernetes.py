@@ -45,7 +45,9 @@ class Kubernetes:
 
 @contextmanager
 def running(directory: Path, port: int) -> Iterator[Kubernetes]:
-    """Run the control plane, with its files in ``directory`` and five consecutive ports starting at ``port``."""
+    """Run the control plane, with its files in ``directory`` and five consecutive ports starting at
+    ``port``.
+    """
     store, peers, api, controllers, scheduler = (f"{port + index}" for index in range(5))
     key, tokens, config = directory / "key", directory / "tokens", directory / "config"
     subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)

@@ -37,9 +37,9 @@ NAMES: Final = {
     "__aenter__": "__enter__",
     "__aexit__": "__exit__",
     "aclose": "close",
-    "async_shell": "blocking_shell",
+    "async_driver": "blocking_driver",
     "AsyncCommands": "BlockingCommands",
-    "AsyncShell": "BlockingShell",
+    "AsyncDriver": "BlockingDriver",
     "check_async": "check_blocking",
     "make_async_executor": "make_executor",
 }

@@ -117,7 +117,8 @@ def add_node(
     elif replica_of is not None:
         # Older supervisors do not report which primary the new nodes replicate.
         click.echo(
-            f"{join_with_and(joined)} {_conjugate(joined, 'replicates')} {reply.get('replicated', replica_of)}"
+            f"{join_with_and(joined)} {_conjugate(joined, 'replicates')} "
+            f"{reply.get('replicated', replica_of)}"
         )
     else:
         click.echo(f"{join_with_and(joined)} {_conjugate(joined, 'has')} joined")

@@ -46,7 +46,8 @@ _VALIDATORS: Mapping[str, Callable[[str], object]] = {
 def read_config_file(
     path: str, command_options: Mapping[str, click.Option], ctx: click.Context
 ) -> list[ParsedOption]:
-    """Return the options in a config file, in file order. `command_options` maps names to the command's own options.
+    """Return the options in a config file, in file order. `command_options` maps names to the command's own
+    options.
 
     Raises:
         InputError: a file is unreadable or a line is invalid. The message gives the location.

@@ -229,7 +229,8 @@ def _stop_orphans(
         problems += filter(None, (unsaved_data_message(directory, config, plan, None) for plan in plans))
         if hidden := adoption.in_other_namespace(directory, config):
             raise SupervisorError(
-                f"cannot stop {join_truncated(hidden)}: run by {adoption.OTHER_NAMESPACE}; run `down` in that namespace"
+                f"cannot stop {join_truncated(hidden)}: run by {adoption.OTHER_NAMESPACE}; run "
+                "`down` in that namespace"
             )
         return problems if bus or helpers or nodes else None
     finally:

@@ -134,7 +134,8 @@ def password_warnings(name: str, options: list[str]) -> list[str]:
         else:
             continue
         notes.append(
-            f"the unit contains the password of --{option.name}, and every user can read unit files: {alternative}"
+            f"the unit contains the password of --{option.name}, and every user can read unit "
+            f"files: {alternative}"
         )
     return notes
 

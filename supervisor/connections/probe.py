@@ -1,7 +1,7 @@
 """Queries a node on its client port for its own status and its view of the cluster.
 
-This lets the supervisor check a node's health the way a client would. `probe_node` and `probe_node_blocking` are the async
-and blocking drivers of the same exchange.
+This lets the supervisor check a node's health the way a client would. `probe_node` and `probe_node_blocking`
+are the async and blocking drivers of the same exchange.
 """
 
 import socket

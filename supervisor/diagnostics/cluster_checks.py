@@ -313,7 +313,10 @@ def _check_node(
             if not each.plain_port and to_bitset(answer.slots.get(each.node_id, ())) != to_bitset(each.slots)
         ]
         if differing:
-            problem = f"its slot assignments for {join_truncated(differing)} differ from the cluster map of the same version"
+            problem = (
+                f"its slot assignments for {join_truncated(differing)} differ from the cluster map of "
+                "the same version"
+            )
             yield Finding(kind="slots", where=name, problem=problem, remedy=restart)
     moving = {slot for each in node.imports for slots in each.slots for slot in slots}
     moving |= {each.slot for each in node.open_slots}

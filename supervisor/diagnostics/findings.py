@@ -67,8 +67,8 @@ class ClusterFiles:
         is_state_accessible: False if the operating system refuses to open `bus.state`.
         committed_view: The view stored in `bus.state`; None if it is unreadable.
         local_ids: The ids of this host's nodes according to `bus.state`.
-        saved_views: Each node's saved view by node name; None if the file is damaged. Nodes without a file are
-            omitted.
+        saved_views: Each node's saved view by node name; None if the file is damaged. Nodes without a file
+            are omitted.
     """
 
     config: ClusterConfig
@@ -127,8 +127,8 @@ def _check_node_lists(
         yield Finding(
             kind="nodes",
             where="cluster.json",
-            problem=f"does not list {join_truncated([node.name for node in surplus])}, although bus.state does "
-            "for this host",
+            problem=f"does not list {join_truncated([node.name for node in surplus])}, although "
+            "bus.state does for this host",
             remedy=_forget_remedy(files, committed_view, surplus[0]),
         )
 

@@ -154,8 +154,8 @@ def host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping[str, s
     if voters == 1:
         sole_voter = cluster_map.hosts_by_id[cluster_map.voters[0]]
         lines.append(
-            f"host {host_display_name(sole_voter)} is the only voter: if it is lost, the cluster refuses writes "
-            "(add a third host, which can be a `pycluster witness`)"
+            f"host {host_display_name(sole_voter)} is the only voter: if it is lost, the cluster "
+            "refuses writes (add a third host, which can be a `pycluster witness`)"
         )
     else:
         lines.append(f"quorum: writes need {voters // 2 + 1} of the {voters} voting hosts")

@@ -40,7 +40,10 @@ def check_resources(
 def _retry_write_remedy(
     config: ClusterConfig, plan: NodePlan, problem: str, format_cmd: CommandFormatter
 ) -> Remedy:
-    action = f"free disk space or fix the error that `{format_cmd(f'logs {plan.name}')}` shows, then write the file"
+    action = (
+        f"free disk space or fix the error that `{format_cmd(f'logs {plan.name}')}` shows, then write "
+        "the file"
+    )
     return Remedy(
         action,
         f"{redis_cli_for_node(config, plan)} {'bgrewriteaof' if 'append-only' in problem else 'bgsave'}",

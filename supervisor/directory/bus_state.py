@@ -119,9 +119,15 @@ def state_file_problem(directory: ClusterDirectory, config: ClusterConfig) -> st
     if cluster_map.cluster_id != config.cluster_id:
         return f"belongs to another cluster ({cluster_map.cluster_id:.8})"
     if cluster_map.version < node_version and cluster_map.has_quorum({state.host_id}):
-        return f"is out of date (it has version {cluster_map.version}, but a node has stored version {node_version})"
+        return (
+            f"is out of date (it has version {cluster_map.version}, but a node has stored version "
+            f"{node_version})"
+        )
     if cluster_map.version < settings_version and cluster_map.has_quorum({state.host_id}):
-        return f"is out of date (it has version {cluster_map.version}, but the settings are from version {settings_version})"
+        return (
+            f"is out of date (it has version {cluster_map.version}, but the settings are from version "
+            f"{settings_version})"
+        )
     return ""
 
 

@@ -29,8 +29,8 @@ class Readiness:
         self._checked_ms = -CACHE_TTL_MS
 
     async def problems(self, local_ids: Collection[NodeId]) -> Sequence[str]:
-        """Return the reasons why the host is not ready; empty if it is. `local_ids` holds the ids of the host's
-        nodes.
+        """Return the reasons why the host is not ready; empty if it is. `local_ids` holds the ids of the
+        host's nodes.
 
         Raises:
             SupervisorError: the directory cannot be read.

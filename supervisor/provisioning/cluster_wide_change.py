@@ -72,7 +72,9 @@ def change_cluster_wide(
 def validate_cluster_wide(
     directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
 ) -> None:
-    """Run the checks of `change_cluster_wide` on every host without changing anything; raises the same errors."""
+    """Run the checks of `change_cluster_wide` on every host without changing anything; raises the same
+    errors.
+    """
     _check_utf8(change)
     trio.run(_validate, directory, cluster_map, change)
 

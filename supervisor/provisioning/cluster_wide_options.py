@@ -68,8 +68,8 @@ def apply_to_all_hosts(
             raise
         reason = str(exc).removesuffix(NOTHING_CHANGED)
         return [
-            f"applying {join_with_and([*settings, *users])} to this host only, because the cluster-wide change "
-            f"failed: {reason}"
+            f"applying {join_with_and([*settings, *users])} to this host only, because the "
+            f"cluster-wide change failed: {reason}"
         ]
     return [
         *(f"{name} is now {value or 'none'} on all hosts" for name, value in settings.items()),

@@ -79,8 +79,9 @@ def _console_warnings(directory: ClusterDirectory, config: ClusterConfig) -> lis
         remedy = f"set a password with {_password_command(directory, config)}"
     loopback = format_command(f"up --console-port {config.console_port}", directory.path)
     return [
-        f"the console at {join_truncated(addresses)} port {config.console_port} needs no password, and can show "
-        f"key names and command arguments: {remedy}, or bind it to loopback with `{loopback}`"
+        f"the console at {join_truncated(addresses)} port {config.console_port} needs no password, "
+        f"and can show key names and command arguments: {remedy}, or bind it to loopback with "
+        f"`{loopback}`"
     ]
 
 

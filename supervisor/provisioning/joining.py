@@ -194,7 +194,8 @@ class JoiningHost:
     ) -> tuple["ClusterMap", ClusterConfig]:
         """Join the cluster with the nodes of `config` and the slots that they own.
 
-        Returns the first cluster map that includes this host, and the updated config. Call `write_joined_state` next.
+        Returns the first cluster map that includes this host, and the updated config. Call
+        `write_joined_state` next.
 
         Raises:
             InputError: the cluster rejected this host. Nothing was changed.
@@ -309,7 +310,7 @@ def _query_bus(
         reply = None if frame is None else decode(frame)
         if not isinstance(reply, kind):
             raise PeerError("the peer closed the connection")
-        hidden = getattr(reply, "hidden", b"")
+        hidden = getattr(reply, "encrypted_secrets", b"")
         secrets = ClusterSecrets.from_json(stream.decrypt(hidden)) if hidden else None
         return reply, secrets, stream.local_host
 

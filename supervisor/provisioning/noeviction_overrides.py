@@ -1,4 +1,6 @@
-"""The overrides that `up` adds to its options so that no plain port starts evicting. See `ports_needing_noeviction`."""
+"""The overrides that `up` adds to its options so that no plain port starts evicting. See
+`ports_needing_noeviction`.
+"""
 
 from typing import TYPE_CHECKING
 

@@ -85,7 +85,8 @@ def check_bus_port(config: ClusterConfig) -> None:
     problem = bind_errno(config.bind, config.bus_port) if config.bus_port else None
     if problem == errno.EADDRINUSE:
         raise InputError(
-            f"port {config.bus_port} is in use{port_owner_suffix(config.bus_port)}; choose another port with --bus-port"
+            f"port {config.bus_port} is in use{port_owner_suffix(config.bus_port)}; choose another "
+            "port with --bus-port"
         )
     if problem is not None:
         raise _listen_error(config, config.bus_port, problem)

@@ -146,7 +146,9 @@ def _check_free(config: ClusterConfig, port: int, option: str) -> None:
 
 
 def _with_shard(config: ClusterConfig, plain_port: int, remote_primary: str | None) -> ClusterConfig:
-    """Return `config` with a new shard for a port, or with a replica of its remote primary `remote_primary`."""
+    """Return `config` with a new shard for a port, or with a replica of its remote primary
+    `remote_primary`.
+    """
     count = 1 if remote_primary else 1 + config.replicas
     if len(config.nodes) + count > NODE_COUNT_MAX:
         raise InputError(f"a cluster can have at most {NODE_COUNT_MAX} nodes")

@@ -40,7 +40,8 @@ def without_user_changes(
     ]
     if omitted := [name for name in _previously_defined_users(before) if name not in named]:
         notes.append(
-            f"starting one host of a multi-host cluster does not delete users: {_describe_remaining(path, omitted)}"
+            "starting one host of a multi-host cluster does not delete users: "
+            f"{_describe_remaining(path, omitted)}"
         )
     settings = {name: value for name, value in given.items() if name != USERS}
     if new:

@@ -196,8 +196,8 @@ class UpOptions:
     def with_ports(
         self, config: ClusterConfig, remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES
     ) -> ClusterConfig:
-        """Return `config` with these plain and memcached ports. `remote_primaries` maps ports to primaries on other
-        hosts.
+        """Return `config` with these plain and memcached ports. `remote_primaries` maps ports to primaries on
+        other hosts.
         """
         config = with_plain_ports(config, self.plain_ports, remote_primaries)
         config = with_memcached_ports(config, self.memcached_ports, remote_primaries)

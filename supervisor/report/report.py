@@ -361,7 +361,10 @@ def _failed_commands_message(node_reply: NodeReply | None) -> str:
     """Describe the replicated commands that a replica failed to execute, if any."""
     if node_reply is None or not node_reply.failed_commands:
         return ""
-    return f"{FAILED_COMMANDS_PREFIX} {node_reply.failed_commands} commands replicated from its primary; see its log for details"
+    return (
+        f"{FAILED_COMMANDS_PREFIX} {node_reply.failed_commands} commands replicated from its primary; "
+        "see its log for details"
+    )
 
 
 def _databases(

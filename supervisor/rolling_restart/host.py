@@ -43,7 +43,8 @@ def rolling_restart_host(
         if config.nodes or adoption.running_supervisor(directory) is not None:
             if unreplicated := unreplicated_primaries(state):
                 report_note(
-                    f"{join_truncated(unreplicated)}: no replica exists, so the data is unavailable during the restart"
+                    f"{join_truncated(unreplicated)}: no replica exists, so the data is unavailable "
+                    "during the restart"
                 )
             with lock.replacing_supervisor():
                 replace_supervisor(directory)

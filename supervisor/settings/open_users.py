@@ -30,8 +30,14 @@ def open_access_warning(addresses: Sequence[str], users: Sequence[str], remedy: 
     if not addresses or not users:
         return ""
     if list(users) == [DEFAULT_USER]:
-        return f"anyone who can reach {join_truncated(addresses)} can connect without a password; set one with {remedy}"
-    return f"anyone who can reach {join_truncated(addresses)} can log in as {join_truncated(users)} without a password"
+        return (
+            f"anyone who can reach {join_truncated(addresses)} can connect without a password; set one "
+            f"with {remedy}"
+        )
+    return (
+        f"anyone who can reach {join_truncated(addresses)} can log in as {join_truncated(users)} "
+        "without a password"
+    )
 
 
 def passwordless_users(settings: Mapping[str, str]) -> list[str]:

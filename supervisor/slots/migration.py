@@ -94,7 +94,8 @@ class _MigrationRequest:
             raise KeyboardInterrupt
         if self._connection_error:
             raise SupervisorError(
-                f"lost the connection to the bus, so the remaining slots were not moved: {self._connection_error}"
+                "lost the connection to the bus, so the remaining slots were not moved: "
+                f"{self._connection_error}"
             )
         moved = sum(
             transfer.slot_count

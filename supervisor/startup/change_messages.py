@@ -121,7 +121,10 @@ def already_running_message(directory: ClusterDirectory) -> str:
     supervisor = adoption.running_supervisor(directory)
     pid_note = f" (supervisor pid {supervisor.pid})" if supervisor else ""
     status_command, stop = (format_command(command, directory.path) for command in ("status", "down"))
-    return f"this cluster is already running{pid_note}; inspect it with `{status_command}` or stop it with `{stop}`"
+    return (
+        f"this cluster is already running{pid_note}; inspect it with `{status_command}` or stop it with "
+        f"`{stop}`"
+    )
 
 
 def print_notes(lines: Sequence[str]) -> None:

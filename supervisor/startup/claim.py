@@ -120,12 +120,12 @@ def claim(
     """Become the supervisor of a directory by creating a cluster, joining a remote one, or loading the
     existing one.
 
-    Returns None if `allow_running` is set and a running supervisor has applied the given settings or already had
-    them. Blocks while another `up` is changing the cluster.
+    Returns None if `allow_running` is set and a running supervisor has applied the given settings or already
+    had them. Blocks while another `up` is changing the cluster.
 
-    `is_replacement` means that this process replaces a supervisor and inherits its bus and nodes. If they have
-    all exited since, it starts nothing. Without `assume_yes`, a user at a terminal must confirm a change that
-    evicts or deletes data.
+    `is_replacement` means that this process replaces a supervisor and inherits its bus and nodes. If they
+    have all exited since, it starts nothing. Without `assume_yes`, a user at a terminal must confirm a change
+    that evicts or deletes data.
 
     Raises:
         InputError: the options are invalid for this cluster, or a supervisor is already running.

@@ -52,8 +52,9 @@ class Display(ABC):
     ) -> None:
         """Show the final table and the connection instructions once startup is complete.
 
-        `problem` explains why some nodes are not serving. `awaited_hosts` names the other hosts that all nodes are
-        waiting for. `unwritten` lists the nodes that failed to write a newly required persistence file.
+        `problem` explains why some nodes are not serving. `awaited_hosts` names the other hosts that all
+        nodes are waiting for. `unwritten` lists the nodes that failed to write a newly required persistence
+        file.
         """
         self._finish_table(report)
         self._is_ready = True
@@ -85,7 +86,8 @@ class Display(ABC):
         ctrl_c_hint = ", or Ctrl-C" if self._options.is_foreground else ""
         console = f"          {self._options.console}\n" if self._options.console else ""
         self._print(
-            f"status    {self._options.status_command}\n{console}stop      {self._options.stop_command}{ctrl_c_hint}"
+            f"status    {self._options.status_command}\n{console}stop      "
+            f"{self._options.stop_command}{ctrl_c_hint}"
         )
         for line in unwritten:
             self._print(line)

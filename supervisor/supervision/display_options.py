@@ -19,8 +19,8 @@ class DisplayOptions:
         metrics_port: The port of `/metrics`; 0 if it is disabled.
         maxclients: The number of clients that each node should accept; 0 skips the check.
         origin: Whether the cluster was created or loaded, and where; empty to omit the line.
-        is_foreground: Whether `up` stays in the foreground once all nodes serve. Otherwise later output is dropped,
-            because it would go to the log, which already has it.
+        is_foreground: Whether `up` stays in the foreground once all nodes serve. Otherwise later output is
+            dropped, because it would go to the log, which already has it.
     """
 
     started_ms: int

@@ -110,7 +110,8 @@ class Membership:
         return {"t": "Done", "left": names(removal.leaving), "moved": moved}
 
     async def _move(self, replica: MemberRecord, primary: MemberRecord, *, is_host_fenced: bool) -> None:
-        """Assign a replica to another primary. With `is_host_fenced`, this takes effect when its host returns.
+        """Assign a replica to another primary. With `is_host_fenced`, this takes effect when its host
+        returns.
 
         Raises:
             SupervisorError: the replica cannot be moved.

@@ -106,7 +106,9 @@ class ProcessTree:
         return any(each.is_loading for each in self.nodes)
 
     def apply_config(self, config: ClusterConfig) -> None:
-        """Use this config for all processes started from now on. New nodes are started by `start_added_nodes`."""
+        """Use this config for all processes started from now on. New nodes are started by
+        `start_added_nodes`.
+        """
         known = {each.plan.node_id for each in self.nodes if each.plan}
         plans = (plan for plan in config.active_nodes if plan.node_id not in known)
         self._added += (added := [Child(name=plan.name, plan=plan) for plan in plans])
@@ -146,8 +148,8 @@ class ProcessTree:
     async def restart(self, node: Child, *, has_no_replica: bool = False, is_forced: bool = False) -> None:
         """Restart a node gracefully, and wait until the new process serves.
 
-        `has_no_replica` means that no other node can take over. With `is_forced`, data that no other node has is
-        discarded instead of saved.
+        `has_no_replica` means that no other node can take over. With `is_forced`, data that no other node has
+        is discarded instead of saved.
 
         Raises:
             StartError: the node cannot preserve its data and keeps serving, or it has left the cluster in the

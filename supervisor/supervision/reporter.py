@@ -61,7 +61,9 @@ class ClusterReporter:
         return self._compose(known, marks_unresponsive=False)
 
     def _compose(self, node_replies: dict[str, NodeReply], *, marks_unresponsive: bool) -> ClusterReport:
-        """Build a report. With `marks_unresponsive`, a serving node without a reply is reported as unresponsive."""
+        """Build a report. With `marks_unresponsive`, a serving node without a reply is reported as
+        unresponsive.
+        """
         processes: dict[str, ProcessReport] = {}
         for each in self._tree.nodes:
             if each.plan is not None:

@@ -128,7 +128,8 @@ class StartupMonitor:
         )
         reason = verbs[0] if self._crash_looping.is_set() else f"{verbs[1]} after {timeout_s:.0f} s"
         return StartError(
-            f"{join_truncated([each.name for each in not_serving])} {reason}{self._failure_detail(not_serving)}"
+            f"{join_truncated([each.name for each in not_serving])} "
+            f"{reason}{self._failure_detail(not_serving)}"
         )
 
     def _not_serving(self) -> list[Child]:

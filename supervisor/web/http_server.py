@@ -118,7 +118,9 @@ class HttpServer:
 
 
 async def _read_head(stream: trio.abc.Stream, connection: h11.Connection) -> h11.Request | None:
-    """Read the next request line and headers; None if the client disconnects or exceeds ``IDLE_TIMEOUT_S``."""
+    """Read the next request line and headers; None if the client disconnects or exceeds
+    ``IDLE_TIMEOUT_S``.
+    """
     with trio.move_on_after(IDLE_TIMEOUT_S):
         while (event := connection.next_event()) is h11.NEED_DATA:
             # h11 limits only incomplete heads, so never buffer enough to complete an oversized one.

@@ -118,8 +118,8 @@ class KeyRestorer:
         return sum(worker.counts.restored for worker in self._retry_workers)
 
     def restore(self, data: DataSet, endpoint: Endpoint, *, lost_slots: int = 0) -> None:
-        """Restore a data set's keys into `endpoint`. If the bitmap `lost_slots` is set, restore only those slots
-        again.
+        """Restore a data set's keys into `endpoint`. If the bitmap `lost_slots` is set, restore only those
+        slots again.
 
         Raises:
             TargetError: the target rejected a key. Earlier keys remain restored.

@@ -120,8 +120,8 @@ def check_capacity(data: DataSet, state: TargetState, unexpired_fraction: Callab
     Args:
         data: The data set to restore.
         state: The target. Its keys are assumed to be part of the data, as after an interrupted restore.
-        unexpired_fraction: Returns the fraction of the data that is still unexpired at a Unix time in milliseconds.
-            It reads the dump files, so it is called only if the complete data set does not fit.
+        unexpired_fraction: Returns the fraction of the data that is still unexpired at a Unix time in
+            milliseconds. It reads the dump files, so it is called only if the complete data set does not fit.
 
     Raises:
         TargetFullError: The keys that the target cannot evict do not fit.

@@ -50,13 +50,13 @@ class Cached(Decorated, Generic[P, R]):
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Return the cached result, or call the function on a miss."""
-        given = self._bound + args if self._bound else args
-        key, lookup = self._key(given, kwargs), self._lookup
-        if lookup is not None and self._cache.enabled and (copy := lookup(key)) is not MISSING:
+        call_args = self._bound + args if self._bound else args
+        key, lookup = self._key(call_args, kwargs), self._lookup
+        if lookup is not None and self._cache.enabled and (local_value := lookup(key)) is not MISSING:
             self._cache.counts.hits += 1
-            return copy  # type: ignore[no-any-return]
-        loader = functools.partial(self._cached.function, *given, **kwargs)
-        result: R = self._cache.fetch(self._cached.request_for(key, given, kwargs), loader)
+            return local_value  # type: ignore[no-any-return]
+        loader = functools.partial(self._cached.function, *call_args, **kwargs)
+        result: R = self._cache.fetch(self._cached.request_for(key, call_args, kwargs), loader)
         return result
 
     def refresh(self, *args: P.args, **kwargs: P.kwargs) -> R:
@@ -146,12 +146,15 @@ class Cache:
         Raises:
             UsageError: the settings are invalid.
         """
-        kept = Policy.of(ttl, **policy)
+        cache_policy = Policy.of(ttl, **policy)
 
         def decorate(function: Callable[P, R]) -> Cached[P, R]:
             check_blocking(function)
             return Cached(
-                self, CachedFunction(function, key, tags, self.prefix, kept, self._registry, self._serializer)
+                self,
+                CachedFunction(
+                    function, key, tags, self.prefix, cache_policy, self._registry, self._serializer
+                ),
             )
 
         return decorate
@@ -172,11 +175,11 @@ class Cache:
             SerializationError: the loaded value cannot be serialized.
             Exception: any exception that the loader raises.
         """
-        shaping = functools.partial(shape_of_loaded, loader, self._native)
-        wanted = CacheRequest(
-            self.prefix + key, Tags.of(self.prefix, tags), Policy.of(ttl, **policy), shaping
+        get_shape = functools.partial(shape_of_loaded, loader, self._native)
+        request = CacheRequest(
+            self.prefix + key, Tags.of(self.prefix, tags), Policy.of(ttl, **policy), get_shape
         )
-        result: R = self.fetch(wanted, loader)
+        result: R = self.fetch(request, loader)
         return result
 
     def get_or_load_many(
@@ -209,10 +212,10 @@ class Cache:
         names = list(dict.fromkeys(keys))
         if not self.enabled:
             return dict(loader(names))
-        shaping = functools.partial(shape_of_loaded, loader, self._native, many=True)
-        common = Tags.of(self.prefix, tags), Policy.of(ttl, **policy), shaping
-        wanted = {name: CacheRequest(self.prefix + key.format(name), *common) for name in names}
-        many = BatchLoad(self._read_through, wanted)
+        get_shape = functools.partial(shape_of_loaded, loader, self._native, many=True)
+        common = Tags.of(self.prefix, tags), Policy.of(ttl, **policy), get_shape
+        request = {name: CacheRequest(self.prefix + key.format(name), *common) for name in names}
+        many = BatchLoad(self._read_through, request)
         found: dict[K, R] = self._driver.run(
             many.fetch(), lambda: loader(many.missing), self._driver.client.breaker.budget
         )
@@ -227,9 +230,9 @@ class Cache:
             return self._driver.run(
                 self._read_through.fetch(wanted), loader, self._driver.client.breaker.budget
             )
-        if (copy := near.lookup(wanted.key)) is not MISSING:
+        if (local_value := near.lookup(wanted.key)) is not MISSING:
             self.counts.hits += 1
-            return copy
+            return local_value
         value = self._driver.run(self._read_through.fetch(wanted), loader, self._driver.client.breaker.budget)
         if near.is_hot(wanted.key) and not self._driver.client.breaker.is_open:
             near.remember([wanted.key, *wanted.tags.keys], self._read_through.near_cache_decoder(wanted))
@@ -259,8 +262,8 @@ class Cache:
         """
         if not self.enabled:
             return default
-        getting = self.store.get(key, default)
-        return self._driver.run(self._outage.run_with_fallback(self.prefix + key, getting, lambda _: default))
+        steps = self.store.get(key, default)
+        return self._driver.run(self._outage.run_with_fallback(self.prefix + key, steps, lambda _: default))
 
     def set(self, key: str, value: Any, ttl: Duration, *, tags: Iterable[str] = ()) -> None:
         """Store ``value`` under ``key``. Raises SerializationError if it cannot be serialized."""

@@ -28,8 +28,8 @@ def encode_failure(error: BaseException | None) -> bytes:
     """Return the wakeup message for a failed load.
 
     Cancellation and errors of the cache itself give :data:`NO_RESULT`. An exception that would not round-trip
-    exactly gives :data:`UNSHAREABLE_ERROR`, because its handler may need the lost details. So does a SerializationError:
-    every waiter would hit the same error, one after another.
+    exactly gives :data:`UNSHAREABLE_ERROR`, because its handler may need the lost details. So does a
+    SerializationError: every waiter would hit the same error, one after another.
     """
     if isinstance(error, SerializationError):
         return UNSHAREABLE_ERROR

@@ -125,7 +125,8 @@ class LoadLocks:
         Args:
             claim: The new lock.
             current: The bytes last read from the key, or None if the key was missing.
-            join: Whether ``current`` is the lock of another caller, which may still finish and store its value.
+            join: Whether ``current`` is the lock of another caller, which may still finish and store its
+                value.
         """
         claim.raw = current + claim.token if join and current is not None else LoadLock(claim.token).raw
         if current is None:
@@ -215,11 +216,12 @@ class LoadLocks:
     def replace(
         self, claim: Claim, value: bytes, ttl_ms: int, extra_requests: Sequence[Request[Any]]
     ) -> Steps[tuple[bool, list[Any]]]:
-        """Replace the claim with ``value``, wake the waiters, and then send the commands in ``extra_requests``.
+        """Replace the claim with ``value``, wake the waiters, and then send the commands in
+        ``extra_requests``.
 
         Returns:
-            Whether the value was stored, and the replies to ``extra_requests``. The value is not stored if the key
-            was deleted or overwritten in the meantime.
+            Whether the value was stored, and the replies to ``extra_requests``. The value is not stored if
+            the key was deleted or overwritten in the meantime.
         """
         wakeups = claim.wakeup_commands()
         for _ in range(ATTEMPTS_MAX):

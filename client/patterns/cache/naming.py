@@ -98,12 +98,12 @@ class FunctionName:
 
     Attributes:
         text: The name.
-        unrepresentable: Bound values without a stable representation, such as a method's receiver. These require an
-            explicit key.
+        unrepresentable: Bound values without a stable representation, such as a method's receiver. These
+            require an explicit key.
         captured: Closure variables without a stable representation, such as a connection, and their values.
         source: The file and line of the definition, to detect two functions of the same name in one file.
-        module_identity: The module's globals and spec. One of them changes when the module is reloaded or a script is
-            rerun, which redefines all its functions.
+        module_identity: The module's globals and spec. One of them changes when the module is reloaded or a
+            script is rerun, which redefines all its functions.
         inner: The underlying function, without its ``functools.wraps`` wrappers.
         wrappers: The names of those wrappers, outermost first.
     """

@@ -41,7 +41,8 @@ class Policy:
             (stale-while-revalidate).
         absent_ttl_ms: ``absent_ttl``: how long None or one of the ``absent_errors`` stays fresh. Defaults to
             ``ttl``.
-        omitted_ttl_ms: How long to cache that a batch loader omitted a key: ``absent_ttl`` if set, otherwise 0.
+        omitted_ttl_ms: How long to cache that a batch loader omitted a key: ``absent_ttl`` if set, otherwise
+            0.
         absent_errors: Loader exceptions (including subclasses) that mean the value does not exist. They are
             cached like None and re-raised.
         early: How eagerly a value is refreshed before it expires, to prevent a stampede (XFetch). Slower

@@ -49,8 +49,8 @@ class Health:
         tracks: Whether the server sends invalidations. If not, local copies expire after the staleness bound.
         last_heartbeat_ms: When the last acknowledged heartbeat was sent.
         epoch: The cluster epoch that the server last reported.
-        reports_hot_keys: Whether the server reports hot keys. Only pycluster does, and only to users allowed to run
-            ``HOTKEYS TOP``.
+        reports_hot_keys: Whether the server reports hot keys. Only pycluster does, and only to users allowed
+            to run ``HOTKEYS TOP``.
         last_query_ms: When the server was last queried for hot keys.
     """
 

@@ -52,13 +52,13 @@ class _Spread:
         return f"{{{tag}}}:{key}"
 
     def get(self, key: str) -> Steps[bytes | None]:
-        home, has_copies = self.key(key, 0), True
+        source_key, has_copies = self.key(key, 0), True
         if self._hot.reads:
-            has_copies = yield from self._is_hot(home)
-        name = self.key(key, int(clock.random_fraction() * self._copies)) if has_copies else home
+            has_copies = yield from self._is_hot(source_key)
+        name = self.key(key, int(clock.random_fraction() * self._copies)) if has_copies else source_key
         value: bytes | None = yield Send(read("GET", name))
-        if value is None and self._hot.reads and name != home:
-            value = yield from self._copy(home, name)
+        if value is None and self._hot.reads and name != source_key:
+            value = yield from self._copy(source_key, name)
         return value
 
     def set(self, key: str, value: Argument, ttl: Duration) -> Steps[None]:
@@ -114,12 +114,12 @@ class _Spread:
 
     def _copy(self, source_key: str, name: str) -> Steps[bytes | None]:
         """Create a missing or expired copy from the source key, and return the value."""
-        value, left_ms = yield SendAll([read("GET", source_key), read("PTTL", source_key)])
-        for reply in (value, left_ms):
+        value, remaining_ms = yield SendAll([read("GET", source_key), read("PTTL", source_key)])
+        for reply in (value, remaining_ms):
             if isinstance(reply, Exception):
                 raise reply
-        if value is not None and left_ms > 0:
-            yield Send(write("SET", name, value, "PX", min(left_ms, COPY_TTL_MS), repeatable=True))
+        if value is not None and remaining_ms > 0:
+            yield Send(write("SET", name, value, "PX", min(remaining_ms, COPY_TTL_MS), repeatable=True))
         found: bytes | None = value
         return found
 

@@ -1,7 +1,7 @@
 """Sans-I/O steps: each pattern is written once, as a generator that yields steps and receives their results.
 
-:class:`BlockingDriver` executes the steps with threads, and :class:`AsyncDriver` with tasks. A generator never
-does I/O or waits, so a test can simulate the cluster and control every reply and the clock.
+:class:`BlockingDriver` executes the steps with threads, and :class:`AsyncDriver` with tasks. A generator
+never does I/O or waits, so a test can simulate the cluster and control every reply and the clock.
 """
 
 from __future__ import annotations
@@ -121,7 +121,8 @@ def read(*args: Argument) -> Request[Any]:
 
 
 def block(*args: Argument, key: str, block_ms: int) -> Request[Any]:
-    """Build a request that may block on the server for ``block_ms``. It does not use a multiplexed connection.
+    """Build a request that may block on the server for ``block_ms``. It does not use a multiplexed
+    connection.
 
     Losing the popped element along with the reply must be harmless.
     """

@@ -294,9 +294,8 @@ class _ShapeBuilder:
             return Shape(lambda one: one.value, kind)
         if issubclass(kind, tuple) and hasattr(kind, "_make"):  # a NamedTuple
             hints = _hints(hint, kind)
-            return self._fixed_tuple(
-                kind, kind._make, [self.of(hints.get(name, Any)) for name in kind._fields]
-            )  # type: ignore
+            fields = [self.of(hints.get(name, Any)) for name in kind._fields]  # type: ignore[attr-defined]
+            return self._fixed_tuple(kind, kind._make, fields)
         if dataclasses.is_dataclass(kind):
             return self._record(
                 hint, kind, {one.name: one.name if one.init else "" for one in dataclasses.fields(kind)}

@@ -61,8 +61,8 @@ class ValueCodec:
             value: Any value that the serializer supports.
             fresh_until_ms, cost_us, tags, flags, entry_id: See
             :mod:`~pycluster.client.patterns.values.envelope`.
-            never_split: Never split the value. Required for values without a TTL, because parts are only removed by
-                expiry.
+            never_split: Never split the value. Required for values without a TTL, because parts are only
+                removed by expiry.
         """
         code, payload = self.codec.dumps(value)
         envelope = pack_envelope(

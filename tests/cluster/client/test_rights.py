@@ -1,4 +1,6 @@
-"""The table in docs/guides/access.md says which keys and commands a user needs for the classes of the client."""
+"""The table in docs/guides/access.md says which keys and commands a user needs for the classes of the
+client.
+"""
 
 import re
 from collections.abc import Callable, Iterator

@@ -80,7 +80,7 @@ def _methods(family: ast.ClassDef, flavour: str) -> Iterator[str]:
         if "command" not in decorators:
             continue
         variants = signatures.pop(method.name, [method])
-        renaming = decorators.get("renamed")
+        renaming = decorators.get("keyword_aliases")
         if isinstance(renaming, ast.Call):
             names = {word.value.value: str(word.arg) for word in renaming.keywords}  # type: ignore[attr-defined]
             variants = [*variants, *(_renamed(variant, names) for variant in variants)]

@@ -23,7 +23,7 @@ SAMPLES = {
         str.split, (Path(__file__).parents[2] / "data/wire-36cf50a3.txt").read_text().splitlines()
     )
 }
-STORED_RECORDS = {"bus.state": PersistentState, "view": ClusterView}
+STORED_RECORDS: dict[str, type[object]] = {"bus.state": PersistentState, "view": ClusterView}
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -22,8 +22,8 @@ PROBLEMS: list[str] = []
 """What the bus answers to the next requests for a hand-over; afterwards it does as it is asked."""
 
 
-async def hand_over(*, to_me: bool, is_forced: bool = False) -> str:
-    assert to_me
+async def hand_over(*, promote_self: bool, is_forced: bool = False) -> str:
+    assert promote_self
     return PROBLEMS.pop() if PROBLEMS and not is_forced else ""
 
 
