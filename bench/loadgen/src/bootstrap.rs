@@ -1,4 +1,4 @@
-//! Before the load: resolving the address, and asking whether a cluster answers there.
+//! Startup: resolves the address and detects whether the server is part of a cluster.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -9,11 +9,12 @@ use crate::error::RunError;
 use crate::resp::{self, Value};
 use crate::slots::{SlotRange, slot_ranges};
 
-/// How long the first connections may take.
+/// Timeout for the initial connections.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const SLOTS_COMMAND: &[u8] = b"*2\r\n$7\r\nCLUSTER\r\n$5\r\nSLOTS\r\n";
 
-/// Resolve the address and, where the topology asks for it, fetch the slot table. None: a server alone.
+/// Resolves the address and fetches the slot table, unless the topology is `Single`. The table is `None` for
+/// a standalone server.
 pub(crate) fn bootstrap(config: &Config) -> Result<(SocketAddr, Option<Vec<SlotRange>>), RunError> {
     let name = format!("{}:{}", config.host, config.port);
     let failed = |source| RunError::Connect { address: name.clone(), source };
@@ -48,7 +49,7 @@ pub(crate) fn bootstrap(config: &Config) -> Result<(SocketAddr, Option<Vec<SlotR
     Ok((address, ranges))
 }
 
-/// Send one command and wait for its reply.
+/// Sends one command and waits for its reply.
 fn ask(mut stream: &TcpStream, command: &[u8]) -> io::Result<Value> {
     stream.set_read_timeout(Some(START_TIMEOUT))?;
     stream.write_all(command)?;

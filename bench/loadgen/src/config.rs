@@ -1,49 +1,52 @@
-//! What to run: addresses, pace, length, keys and values.
+//! Configuration of a run: address, pacing, length, keys and values.
 
 use std::fmt;
 use std::time::Duration;
 
-/// Most connections of one run.
+/// Maximum number of connections in a run.
 pub const CONNECTIONS_MAX: u32 = 20_000;
-/// Most commands a client sends at once in a closed loop.
+/// Maximum pipeline depth of a closed-loop client.
 pub const PIPELINE_MAX: u32 = 10_000;
-/// Highest rate that can be asked for, operations a second.
+/// Maximum rate, in operations per second.
 pub const RATE_MAX: f64 = 10_000_000.0;
-/// Largest value, in bytes: replies are held whole, one per connection.
+/// Maximum value size in bytes. Each connection buffers one complete reply.
 pub const VALUE_BYTES_MAX: usize = 16 << 20;
-/// Largest key, in bytes.
+/// Maximum key size in bytes.
 pub const KEY_BYTES_MAX: usize = 64 << 10;
-/// What every key starts with; decimal digits follow, zero-padded. At 16 bytes these are redis-benchmark's keys.
+/// Prefix of every key, followed by a zero-padded decimal number. 16-byte keys match those of
+/// redis-benchmark.
 pub const KEY_PREFIX: &[u8] = b"key:";
 
-/// When operations are sent.
+/// Determines when operations are sent.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Pace {
-    /// At a fixed rate in operations a second, all connections together; latency counts from the due time.
+    /// Open loop: a fixed total rate across all connections, in operations per second. Latency is measured
+    /// from the scheduled time.
     Open { rate_per_s: f64 },
-    /// Each client sends `pipeline` operations when its last batch is answered; latency counts from the sending.
+    /// Closed loop: each client sends `pipeline` operations once its previous batch is answered. Latency is
+    /// measured from the send time.
     Closed { pipeline: u32 },
 }
 
-/// When the run ends, the warm-up not counted.
+/// Length of the run, excluding the warm-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Length {
     Ops(u64),
     Time(Duration),
 }
 
-/// Which key an operation takes.
+/// Distribution from which keys are drawn.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum KeyOrder {
-    /// Every key equally often, at random.
+    /// All keys are equally likely.
     Uniform,
-    /// Key number n in proportion to `1 / (n + 1) ^ exponent`.
+    /// Key `n` is drawn with a probability proportional to `1 / (n + 1) ^ exponent`.
     Zipf { exponent: f64 },
-    /// 0, 1, 2, ... and again from 0: fills a server with distinct keys.
+    /// 0, 1, 2, ..., wrapping around. Used to fill a server with distinct keys.
     Sequential,
 }
 
-/// How operations are written on the wire.
+/// The wire protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
     /// GET and SET.
@@ -51,60 +54,63 @@ pub enum Protocol {
     Redis,
     /// memcached's `get` and `set`.
     Memcached,
-    /// Its meta commands `mg` and `ms`.
+    /// memcached's meta commands `mg` and `ms`.
     MemcachedMeta,
 }
 
 /// Whether keys are routed by hash slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Topology {
-    /// Ask with CLUSTER SLOTS; an error reply, or no slot served, means a server alone.
+    /// Detect with CLUSTER SLOTS. An error reply or an empty slot table means a standalone server.
     Auto,
-    /// Everything goes to the address given.
+    /// Send all operations to the configured address.
     Single,
-    /// CLUSTER SLOTS has to answer.
+    /// Require a slot table from CLUSTER SLOTS.
     Cluster,
 }
 
-/// One run. [`Config::new`] has the defaults; [`Config::check`] says what is out of range.
+/// Settings of one run. [`Config::new`] provides the defaults and [`Config::check`] validates the ranges.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     /// Name or address of the server, or of any node of the cluster.
     pub host: String,
     pub port: u16,
-    /// The AUTH command that begins every connection, encoded; empty: none does.
+    /// The encoded AUTH command that is sent first on every connection. Empty for no authentication.
     pub login: Vec<u8>,
     pub topology: Topology,
-    /// memcached's are for [`Topology::Single`] without a login.
+    /// The memcached protocols require [`Topology::Single`] and no authentication.
     pub protocol: Protocol,
-    /// All connections together, 1 to [`CONNECTIONS_MAX`]; a cluster spreads them over its primaries, at least one each.
+    /// Total number of connections, 1 to [`CONNECTIONS_MAX`]. In a cluster they are spread over the
+    /// primaries, at least one each.
     pub connections: u32,
     pub pace: Pace,
     pub length: Length,
-    /// Load before the measurement starts.
+    /// How long to apply load before the measurement starts.
     pub warmup: Duration,
     /// Number of distinct keys, at least 1.
     pub key_count: u64,
-    /// Bytes of a key, all alike: the prefix and at least the digits of the highest key number.
+    /// Size of every key in bytes. Must fit the prefix and the digits of the highest key number.
     pub key_size: usize,
-    /// Bytes of a value, 0 to [`VALUE_BYTES_MAX`]: random letters.
+    /// Size of a value in bytes, 0 to [`VALUE_BYTES_MAX`]. Values consist of random letters.
     pub value_size: usize,
-    /// Reads and writes are drawn in this proportion; not both 0.
+    /// `reads` and `writes` set the read/write ratio. At least one must be nonzero.
     pub reads: u32,
     pub writes: u32,
     pub key_order: KeyOrder,
-    /// Writes carry `EX` with this many seconds.
+    /// TTL of written keys in seconds, sent as `EX`.
     pub expire_s: Option<u32>,
-    /// Poll without sleeping: exact to about a microsecond, takes a whole core.
+    /// Busy-poll instead of sleeping. Accurate to about a microsecond, but uses a full core.
     pub spin: bool,
-    /// Longest time an operation may wait for a connection that can take it; then it is shed and counted.
+    /// Maximum time that an operation waits for an available connection before it is dropped and counted as
+    /// shed.
     pub lag_max: Duration,
-    /// The same seed gives the same operations.
+    /// Random seed. The same seed produces the same operations.
     pub seed: u64,
 }
 
 impl Config {
-    /// A closed loop of 50 clients with 100-byte values and ten reads to a write, for ten seconds.
+    /// Returns the defaults: a 10-second closed loop with 50 clients, 100-byte values and a 10:1 read/write
+    /// ratio.
     pub fn new(host: impl Into<String>, port: u16) -> Self {
         Self {
             host: host.into(),
@@ -129,9 +135,11 @@ impl Config {
         }
     }
 
-    /// Check every range.
+    /// Validates all settings.
+    ///
     /// # Errors
-    /// The first setting that is out of range.
+    ///
+    /// Returns the first setting that is out of range.
     pub fn check(&self) -> Result<(), ConfigError> {
         in_range("connections", u64::from(self.connections), 1, u64::from(CONNECTIONS_MAX))?;
         match self.pace {
@@ -172,10 +180,10 @@ impl Config {
     }
 }
 
-/// A day; keeps sums of nanoseconds far from overflow.
+/// One day. Keeps sums of nanoseconds far from overflow.
 const RUN_SECONDS_MAX: u64 = 86_400;
 const LAG_SECONDS_MAX: u64 = 600;
-/// Key numbers stay exact as floating point, which the Zipf distribution draws.
+/// Keeps key numbers exactly representable as `f64`, the type that the Zipf distribution produces.
 const KEY_COUNT_MAX: u64 = 1 << 50;
 
 fn in_range(name: &'static str, value: u64, min: u64, max: u64) -> Result<(), ConfigError> {
@@ -188,9 +196,9 @@ fn in_range(name: &'static str, value: u64, min: u64, max: u64) -> Result<(), Co
 /// A setting that is out of range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
-    /// The setting, as the Python binding names it.
+    /// Name of the setting in the Python binding.
     pub setting: &'static str,
-    /// What it must be.
+    /// The constraint that was violated.
     pub rule: String,
 }
 

@@ -1,4 +1,4 @@
-//! One connection: commands on their way out, replies on their way in, and what each reply will answer.
+//! A single connection: its input and output buffers and its queue of in-flight requests.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -13,24 +13,24 @@ use crate::poller::Poller;
 use crate::resp::{self, ProtocolError, ReplyKind, Value};
 use crate::workload::Op;
 
-/// Input buffer to begin with; it grows only for a reply that is longer.
+/// Initial size of the input buffer. It grows only for a longer reply.
 const INPUT_BYTES_START: usize = 64 << 10;
-/// An output buffer that grew beyond this is given back once it is empty.
+/// An output buffer that has grown beyond this size is freed once it is empty.
 const OUTPUT_BYTES_KEPT: usize = 1 << 20;
 
-/// An operation on its way.
+/// An in-flight operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Task {
     pub op: Op,
-    /// When it was due (open loop) or made (closed loop).
+    /// The scheduled time (open loop) or creation time (closed loop).
     pub due_ns: u64,
-    /// The closed loop's client that waits for it.
+    /// Index of the closed-loop client that issued the operation.
     pub client: u32,
-    /// Redirects so far.
+    /// Number of redirects followed so far.
     pub hops: u8,
 }
 
-/// What the next reply on a connection answers.
+/// A request that awaits its reply.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Expected {
     Task(Task),
@@ -39,7 +39,7 @@ pub(crate) enum Expected {
     SlotTable,
 }
 
-/// A reply together with what it answers.
+/// A reply, matched with its request.
 #[derive(Debug)]
 pub(crate) enum Answer {
     Done {
@@ -50,18 +50,18 @@ pub(crate) enum Answer {
         task: Task,
         error: Vec<u8>,
     },
-    /// To a command that prepares others, whose own replies will tell if it failed.
+    /// The reply to AUTH or ASKING. It is ignored, because a failure shows in the replies to later commands.
     Prepared,
     SlotTable(Option<Value>),
 }
 
-/// Why a connection ended.
+/// The reason why a connection was lost.
 #[derive(Debug)]
 pub(crate) enum Loss {
     Closed,
     Socket(Errno),
     Protocol(ProtocolError),
-    /// A reply that no command was waiting for.
+    /// A reply arrived while no request was in flight.
     Unasked,
 }
 
@@ -78,11 +78,11 @@ pub(crate) enum Link {
     Up,
 }
 
-/// A socket with its buffers; it outlives losses, its token and endpoint stay.
+/// A socket and its buffers. The token and the endpoint stay the same across reconnects.
 pub(crate) struct Connection {
     pub endpoint: usize,
     pub link: Link,
-    /// Has output that no flush was tried for yet.
+    /// True if output was appended since the last flush attempt.
     pub dirty: bool,
     protocol: Protocol,
     token: usize,
@@ -115,7 +115,8 @@ impl Connection {
         }
     }
 
-    /// Begin to connect; the poller reports the socket writable when it is decided.
+    /// Starts a non-blocking connect. The poller reports the socket as writable when the attempt succeeds or
+    /// fails.
     pub fn connect(&mut self, address: &SocketAddr, poller: &Poller, now_ns: u64) -> Result<(), Errno> {
         let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
@@ -132,7 +133,7 @@ impl Connection {
         Ok(())
     }
 
-    /// The socket turned writable while connecting: is it up?
+    /// Completes the connect once the socket is writable, or returns its error.
     pub fn finish_connect(&mut self, poller: &Poller) -> Result<(), Loss> {
         let socket = self.socket.as_ref().ok_or(Loss::Closed)?;
         sockopt::socket_error(socket)?.map_err(Loss::Socket)?;
@@ -140,7 +141,7 @@ impl Connection {
         self.flush(poller)
     }
 
-    /// Close, forget all buffers, and hand over what was still unanswered.
+    /// Closes the socket, clears the buffers and returns the unanswered requests.
     pub fn reset(&mut self, retry_at_ns: u64) -> VecDeque<Expected> {
         self.socket = None;
         self.link = Link::Down { retry_at_ns };
@@ -155,7 +156,7 @@ impl Connection {
         self.link == Link::Up
     }
 
-    /// Commands sent or to be sent whose replies have not come.
+    /// Returns the number of queued or sent commands that have no reply yet.
     pub fn outstanding(&self) -> usize {
         self.expected.len()
     }
@@ -164,13 +165,14 @@ impl Connection {
         self.output.len() - self.output_sent
     }
 
-    /// The output buffer, to append one command to, whose reply answers `expected`.
+    /// Registers `expected` as in flight and returns the output buffer, to which the caller appends exactly
+    /// one command.
     pub fn expect(&mut self, expected: Expected) -> &mut Vec<u8> {
         self.expected.push_back(expected);
         &mut self.output
     }
 
-    /// Send what there is; what the socket doesn't take waits until it is writable.
+    /// Writes the buffered output. If the socket is full, the rest is sent when it becomes writable.
     pub fn flush(&mut self, poller: &Poller) -> Result<(), Loss> {
         let Some(socket) = &self.socket else {
             return Ok(());
@@ -201,7 +203,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Read once; returns the bytes that came, 0 when there were none after all.
+    /// Reads once and returns the number of bytes read, or 0 if the read would block.
     pub fn receive(&mut self) -> Result<usize, Loss> {
         let Some(socket) = &self.socket else {
             return Ok(0);
@@ -215,7 +217,7 @@ impl Connection {
                 self.input_end -= self.input_start;
                 self.input_start = 0;
             } else {
-                // One reply fills the buffer; `resp::scan` bounds how long it may get.
+                // A single reply fills the buffer. `resp::scan` limits the length of a reply.
                 self.input.resize((2 * self.input.len()).max(INPUT_BYTES_START), 0);
             }
         }
@@ -230,7 +232,7 @@ impl Connection {
         }
     }
 
-    /// The next whole reply that came in.
+    /// Returns the next complete reply from the input buffer.
     pub fn next_answer(&mut self) -> Result<Option<Answer>, Loss> {
         let bytes = &self.input[self.input_start..self.input_end];
         if bytes.is_empty() {

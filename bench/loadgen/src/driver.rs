@@ -1,4 +1,4 @@
-//! The event loop: takes operations as they come due, routes them, and settles their answers.
+//! The event loop: dispatches operations when they are due, routes them and records their replies.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,32 +16,37 @@ use crate::resp::Value;
 use crate::slots::{SLOT_COUNT, host_and_port, key_slot, slot_ranges};
 use crate::workload::Workload;
 
-/// Redirects that one operation follows before it counts as failed.
+/// Maximum number of redirects that an operation follows before it fails.
 const HOPS_MAX: u8 = 5;
-/// Operations that wait for connections, all servers together; further ones are shed.
+/// Maximum number of operations that wait for a connection, across all servers. Further operations are shed.
 const WAITING_MAX: usize = 1 << 20;
-/// Operations sent before events are looked at again, however many are due.
+/// Maximum number of due operations dispatched before the loop polls for events again.
 const DISPATCH_BATCH_MAX: u32 = 1_000;
-/// Between two rounds of reconnecting, shedding and asking for slot tables.
+/// Interval for reconnecting, shedding late operations and refreshing the slot table.
 const HOUSEKEEPING_NS: u64 = 10 * MILLISECOND_NS;
-/// Between two questions whether to stop.
+/// Interval between calls of the stop callback.
 const STOP_CHECK_NS: u64 = 100 * MILLISECOND_NS;
-/// Between two requests for a slot table; also how long one may stay unanswered.
+/// Minimum interval between slot table requests, and the timeout of each request.
 const REFRESH_INTERVAL_NS: u64 = 100 * MILLISECOND_NS;
-/// How long answers are waited for after the last operation, beyond the longest lag.
+/// How long to wait for replies after the last operation, in addition to the maximum lag.
 const DRAIN_MAX_NS: u64 = SECOND_NS;
 const ASKING_COMMAND: &[u8] = b"*1\r\n$6\r\nASKING\r\n";
 
-/// Carry out a run to its end.
+/// Runs the load to completion.
+///
 /// # Errors
-/// [`RunError`] when it cannot begin, or the system refuses a poll; what fails later is counted in the report.
+///
+/// Returns [`RunError`] if the run cannot start or polling fails. Failed operations are counted in the report
+/// instead.
 pub fn run(config: &Config) -> Result<Report, RunError> {
     run_until(config, &mut || false)
 }
 
-/// Carry out a run, asking about ten times a second whether to end it early.
+/// Runs the load, calling `should_stop` about ten times a second to allow an early exit.
+///
 /// # Errors
-/// As [`run`].
+///
+/// The same as for [`run`].
 pub fn run_until(config: &Config, should_stop: &mut dyn FnMut() -> bool) -> Result<Report, RunError> {
     config.check()?;
     let cpu_start_ns = thread_cpu_ns();
@@ -52,7 +57,8 @@ pub fn run_until(config: &Config, should_stop: &mut dyn FnMut() -> bool) -> Resu
     match &ranges {
         None => fleet.serve_single(&config.host, address),
         Some(ranges) => {
-            // The address that answered, not the name: another of its addresses may have nobody listening.
+            // Use the address that accepted the connection, not the host name, whose other addresses may have
+            // no listener.
             if !fleet.adopt(ranges, &address.ip().to_string()) {
                 let answer = "no server in its slot table can be reached".to_owned();
                 return Err(RunError::NoCluster { address: address.to_string(), answer });
@@ -66,13 +72,13 @@ pub fn run_until(config: &Config, should_stop: &mut dyn FnMut() -> bool) -> Resu
     Ok(driver.recorder.finish(interrupted, primaries, thread_cpu_ns() - cpu_start_ns))
 }
 
-/// A client of the closed loop.
+/// A closed-loop client.
 #[derive(Clone, Copy, Default)]
 struct Client {
     unanswered: u32,
 }
 
-/// When the slot table is asked for again.
+/// State of the slot table refresh.
 #[derive(Clone, Copy, Default)]
 struct Refresh {
     wanted: bool,
@@ -122,7 +128,7 @@ impl<'a> Driver<'a> {
         })
     }
 
-    /// Make every connection before the first operation is due.
+    /// Establishes all connections before the first operation is due.
     fn connect_all(&mut self, address: &SocketAddr) -> Result<(), RunError> {
         let deadline_ns = monotonic_ns() + START_TIMEOUT.as_nanos() as u64;
         let refused = |source: io::Error| RunError::Connect { address: address.to_string(), source };
@@ -153,7 +159,7 @@ impl<'a> Driver<'a> {
         Ok(())
     }
 
-    /// Run the load; true when it was ended from outside.
+    /// Runs the load. Returns true if `should_stop` interrupted it.
     fn drive(&mut self, should_stop: &mut dyn FnMut() -> bool) -> Result<bool, RunError> {
         let start_ns = monotonic_ns();
         self.source = Source::new(self.config, start_ns);
@@ -194,13 +200,14 @@ impl<'a> Driver<'a> {
             self.poller.wait(due_ns.min(housekeeping_ns), &mut ready)?;
             for event in &ready {
                 self.handle(*event);
-                // Fifty replies take longer than the time between two operations: those that came due go first.
+                // Handling fifty replies takes longer than the interval between operations, so dispatch after
+                // each event.
                 self.dispatch_due(monotonic_ns());
             }
         }
     }
 
-    /// Send the operations that are due, those of all connections in as few writes as can be.
+    /// Sends all due operations, batched into as few writes as possible.
     fn dispatch_due(&mut self, now_ns: u64) {
         match &self.source {
             Source::Open(_) => self.dispatch_scheduled(now_ns),
@@ -224,7 +231,8 @@ impl<'a> Driver<'a> {
     }
 
     fn dispatch_idle_clients(&mut self, now_ns: u64) {
-        // Those that turn idle while this runs (an operation that fails at once) wait for the next round.
+        // A client that becomes idle during this loop, because an operation failed immediately, waits for the
+        // next call.
         for client in std::mem::take(&mut self.idle_clients) {
             let Source::Closed { quota, pipeline } = &mut self.source else {
                 return;
@@ -340,12 +348,13 @@ impl<'a> Driver<'a> {
         Ok(())
     }
 
-    /// Follow a redirect, or count the error.
+    /// Follows a redirect, or records the error.
     fn handle_error(&mut self, token: usize, task: Task, error: &str) {
         let mut words = error.trim_start_matches('-').split_ascii_whitespace();
         let kind = words.next().unwrap_or("");
         if !self.fleet.is_cluster() || !matches!(kind, "MOVED" | "ASK") {
-            // A node that lost its slots or its link says CLUSTERDOWN: someone else may serve them by now.
+            // CLUSTERDOWN means that the node has lost its slots or its link. Another node may serve them by
+            // now.
             self.refresh.wanted |= self.fleet.is_cluster() && kind == "CLUSTERDOWN";
             return self.fail(task, kind);
         }
@@ -371,7 +380,8 @@ impl<'a> Driver<'a> {
             };
         }
         self.fleet.ensure_connection(endpoint);
-        // Without a connection at hand the source is asked again: it may have finished with the slot meanwhile.
+        // If no connection to the target is available, retry on the source, which may have finished the
+        // migration by then.
         match self.pick(endpoint, &task) {
             Some(token) => {
                 let connection = &mut self.fleet.connections[token];
@@ -392,7 +402,7 @@ impl<'a> Driver<'a> {
             return;
         }
         self.recorder.refreshed();
-        // Those that wait for a server that is gone may have a new one now.
+        // Reroute the queued operations, because a failed server may have been replaced.
         let stranded: Vec<Task> =
             self.fleet.endpoints.iter_mut().flat_map(|endpoint| endpoint.waiting.drain(..)).collect();
         self.waiting = 0;
@@ -438,7 +448,7 @@ impl<'a> Driver<'a> {
         self.settle(task);
     }
 
-    /// A connection ended: what it owed is counted as failed, and it is made again after a pause.
+    /// Handles a lost connection: fails its in-flight operations and schedules a reconnect.
     fn lose(&mut self, token: usize, loss: &Loss, now_ns: u64) {
         self.recorder.connection_lost();
         self.refresh.wanted |= self.fleet.is_cluster();
@@ -450,7 +460,7 @@ impl<'a> Driver<'a> {
         for expected in self.fleet.connections[token].reset(Fleet::retry_at_ns(now_ns)) {
             match expected {
                 Expected::Task(task) => self.fail(task, &kind),
-                // A slot table that never comes is asked for again by housekeeping.
+                // Housekeeping repeats an unanswered slot table request.
                 Expected::Asking | Expected::Login | Expected::SlotTable => {}
             }
         }
@@ -485,7 +495,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// The time for draining is over: what is still out counts as unanswered.
+    /// Fails all in-flight operations as unanswered once the drain timeout has expired.
     fn give_up(&mut self) {
         for token in 0..self.fleet.connections.len() {
             for expected in self.fleet.connections[token].reset(u64::MAX) {

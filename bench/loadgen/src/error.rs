@@ -1,22 +1,22 @@
-//! Why a run could not be carried out; what fails during a run is counted in the report instead.
+//! Errors that prevent a run. Failures during a run are counted in the report instead.
 
 use std::fmt;
 use std::io;
 
 use crate::config::ConfigError;
 
-/// Why there is no report.
+/// An error that prevents a run from producing a report.
 #[derive(Debug)]
 pub enum RunError {
     /// A setting is out of range.
     Config(ConfigError),
-    /// The server could not be reached before the load began.
+    /// The initial connection to the server failed.
     Connect { address: String, source: io::Error },
-    /// The server did not take the password.
+    /// The server rejected the credentials.
     Login { address: String, answer: String },
-    /// CLUSTER SLOTS was needed and did not give a slot table.
+    /// Cluster mode was required, but CLUSTER SLOTS returned no usable slot table.
     NoCluster { address: String, answer: String },
-    /// The operating system refused an epoll, a timer or a socket.
+    /// A system call on an epoll instance, a timer or a socket failed.
     System(io::Error),
 }
 

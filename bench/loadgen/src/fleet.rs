@@ -1,4 +1,4 @@
-//! All connections of a run, the servers they lead to, and who owns which slot.
+//! Connection pools for all servers of a run, and the slot table that routes to them.
 
 use std::collections::VecDeque;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -11,19 +11,19 @@ use crate::connection::{Connection, Expected, Link, Task};
 use crate::poller::Poller;
 use crate::slots::{SLOT_COUNT, SlotRange};
 
-/// Most servers of one run.
+/// Maximum number of servers in a run.
 const ENDPOINTS_MAX: usize = 1_000;
-/// Commands on one connection that wait for replies, in an open loop.
+/// Maximum number of in-flight commands per connection in an open loop.
 const OUTSTANDING_MAX: usize = 256;
-/// A connection with this much unsent output takes no more operations.
+/// A connection with this much unsent output accepts no more operations.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
-/// Pause before a lost connection is made again.
+/// Delay before a lost connection is re-established.
 const RECONNECT_DELAY_NS: u64 = 20 * MILLISECOND_NS;
-/// A connection that is not decided by then is given up and begun again.
+/// A connection attempt that takes longer than this is aborted and retried.
 const CONNECT_TIMEOUT_NS: u64 = 3_000 * MILLISECOND_NS;
 const NOBODY: u16 = u16::MAX;
 
-/// One server: the connections to it and the operations that none of them could take yet.
+/// A server, with its connection pool and the operations that wait for an available connection.
 pub(crate) struct Endpoint {
     pub address: SocketAddr,
     pub waiting: VecDeque<Task>,
@@ -31,15 +31,15 @@ pub(crate) struct Endpoint {
     port: u16,
     pool: Vec<usize>,
     next: usize,
-    /// Owns slots, so its connections are kept up.
+    /// True if the server owns slots, in which case its connections are kept open.
     serving: bool,
 }
 
-/// The connections of a run.
+/// All connections of a run.
 pub(crate) struct Fleet {
     pub connections: Vec<Connection>,
     pub endpoints: Vec<Endpoint>,
-    /// What every connection begins with.
+    /// The encoded AUTH command that is sent first on every connection.
     pub login: Vec<u8>,
     pub protocol: Protocol,
     owners: Option<Box<[u16; SLOT_COUNT]>>,
@@ -47,7 +47,7 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    /// Nothing connected yet; `connections_wanted` in all.
+    /// Creates an empty set of pools that will hold `connections_wanted` connections in total.
     pub fn new(connections_wanted: usize) -> Self {
         Self {
             connections: Vec::new(),
@@ -59,14 +59,16 @@ impl Fleet {
         }
     }
 
-    /// Everything goes to one server.
+    /// Routes all operations to one standalone server.
     pub fn serve_single(&mut self, host: &str, address: SocketAddr) {
         self.endpoints.push(Endpoint::new(host.to_owned(), address));
         self.grow_pools(&[0]);
     }
 
-    /// Take over a slot table; connections to servers that lost their slots are kept but no longer made again.
-    /// False when it names no server that can be reached.
+    /// Installs a slot table. Connections to servers that lost their slots stay open, but are not
+    /// re-established.
+    ///
+    /// Returns false if the table contains no server whose address resolves.
     pub fn adopt(&mut self, ranges: &[SlotRange], asked_host: &str) -> bool {
         let mut owners = Box::new([NOBODY; SLOT_COUNT]);
         let mut serving = Vec::new();
@@ -87,8 +89,10 @@ impl Fleet {
         true
     }
 
-    /// Index of the server at `host:port`, new if need be; an empty host means `asked_host`.
-    /// None when it has no address or there are too many servers.
+    /// Returns the index of the server at `host:port`, adding it if necessary. An empty host means
+    /// `asked_host`.
+    ///
+    /// Returns `None` if the host does not resolve or there are too many servers.
     pub fn endpoint(&mut self, host: &str, port: u16, asked_host: &str) -> Option<usize> {
         let host = if host.is_empty() { asked_host } else { host };
         let known = self.endpoints.iter().position(|endpoint| endpoint.port == port && endpoint.host == host);
@@ -103,7 +107,7 @@ impl Fleet {
         Some(self.endpoints.len() - 1)
     }
 
-    /// One slot was seen to have moved; the whole table is asked for later.
+    /// Updates one slot after a MOVED redirect. The full table is refreshed later.
     pub fn move_slot(&mut self, slot: usize, endpoint: usize) {
         if let Some(owner) = self.owners.as_mut().and_then(|owners| owners.get_mut(slot)) {
             *owner = endpoint as u16;
@@ -114,19 +118,20 @@ impl Fleet {
         self.endpoints[endpoint].serving = true;
     }
 
-    /// A server that ASK names may own no slot; it needs a connection all the same.
+    /// Ensures that the endpoint has a connection. The target of an ASK redirect needs one even if it owns no
+    /// slots.
     pub fn ensure_connection(&mut self, endpoint: usize) {
         if self.endpoints[endpoint].pool.is_empty() {
             self.add_connections(endpoint, 1);
         }
     }
 
-    /// True when keys are routed by slot.
+    /// Returns true if keys are routed by slot.
     pub fn is_cluster(&self) -> bool {
         self.owners.is_some()
     }
 
-    /// The server of a slot; None: nobody serves it.
+    /// Returns the endpoint that serves `slot`, or `None` if the slot is unassigned.
     pub fn owner(&self, slot: usize) -> Option<usize> {
         match &self.owners {
             None => Some(0),
@@ -136,12 +141,13 @@ impl Fleet {
         }
     }
 
-    /// A connection of the endpoint that can take an operation: any in turn, or always the same for a `client`.
+    /// Picks an available connection to the endpoint: round-robin, or always the same one for a given
+    /// `client`.
     pub fn pick(&mut self, endpoint: usize, client: Option<u32>) -> Option<usize> {
         let Endpoint { pool, next, .. } = self.endpoints.get_mut(endpoint)?;
         if let Some(client) = client {
             let token = *pool.get(client as usize % pool.len().max(1))?;
-            // A client bounds itself by its pipeline.
+            // The pipeline depth already limits a client's in-flight commands.
             return self.connections[token].is_up().then_some(token);
         }
         for _ in 0..pool.len() {
@@ -157,13 +163,14 @@ impl Fleet {
         None
     }
 
-    /// Some connection that is up, another one for another `turn`.
+    /// Returns an established connection, searching from index `turn` so that retries rotate.
     pub fn any_up(&self, turn: usize) -> Option<usize> {
         let count = self.connections.len();
         (0..count).map(|step| (turn + step) % count).find(|&token| self.connections[token].is_up())
     }
 
-    /// Begin the connections whose time has come and give up those that take too long; returns the tokens given up.
+    /// Starts the connection attempts that are due. Returns the tokens and errors of attempts that failed or
+    /// timed out.
     pub fn connect_due(&mut self, poller: &Poller, now_ns: u64) -> Vec<(usize, Errno)> {
         let mut failed = Vec::new();
         for (token, connection) in self.connections.iter_mut().enumerate() {
@@ -189,12 +196,12 @@ impl Fleet {
         failed
     }
 
-    /// When a lost connection may be made again.
+    /// Returns the time at which to reconnect after a loss at `now_ns`.
     pub fn retry_at_ns(now_ns: u64) -> u64 {
         now_ns + RECONNECT_DELAY_NS
     }
 
-    /// Every connection that is wanted is up.
+    /// Returns true if all connections to servers that own slots are established.
     pub fn all_up(&self) -> bool {
         self.connections
             .iter()
@@ -206,7 +213,7 @@ impl Fleet {
             endpoint.serving = serving.contains(&index);
         }
         for (place, &endpoint) in serving.iter().enumerate() {
-            // The first servers get the remainder, every server at least one.
+            // The first servers get the remainder. Every server gets at least one connection.
             let (share, rest) =
                 (self.connections_wanted / serving.len(), self.connections_wanted % serving.len());
             let wanted = (share + usize::from(place < rest)).max(1);
@@ -236,12 +243,12 @@ impl Endpoint {
         }
     }
 
-    /// Name or address, as MOVED names it.
+    /// Returns the host name or address, as it appears in MOVED.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// It owns slots.
+    /// Returns true if the server owns slots.
     pub fn is_serving(&self) -> bool {
         self.serving
     }

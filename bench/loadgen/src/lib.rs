@@ -1,11 +1,13 @@
-//! Open-loop, cluster-aware load generator for servers that speak the protocol of Redis or memcached.
+//! Open-loop, cluster-aware load generator for the Redis and memcached protocols.
 //!
-//! Open loop: operations are due at a fixed rate, whatever the server does, and latency counts from the instant an
-//! operation was due. A server that stalls therefore shows the stall in every operation that became due meanwhile
-//! (no coordinated omission). Closed loop: a client sends its next batch when the last one is answered, as
-//! redis-benchmark does; good for throughput, filling and server CPU per operation.
+//! In an open loop, operations are scheduled at a fixed rate regardless of the server's progress, and latency
+//! is measured from the scheduled time. A server stall therefore shows in every operation scheduled during it
+//! (no coordinated omission). In a closed loop, a client sends its next batch when the previous one is
+//! answered, as in redis-benchmark. Use it to measure throughput or server CPU per operation, or to fill a
+//! server.
 //!
-//! One thread, one epoll, bounded memory. [`run`] knows no Python; the `python` feature adds a thin binding.
+//! The generator uses one thread, one epoll instance and bounded memory. [`run`] does not depend on Python;
+//! the `python` feature adds a thin binding.
 
 mod bootstrap;
 mod clock;

@@ -1,10 +1,11 @@
-//! Replies of memcached to a request for one key, in its text protocol and the meta commands.
+//! Scans memcached's replies to single-key requests, for both the classic text commands and the meta
+//! commands.
 
 use crate::resp::{ProtocolError, REPLY_BYTES_MAX, Reply, ReplyKind};
 
 const VALUES_END: usize = b"END\r\n".len();
 
-/// Find the end of the first reply; `Ok(None)`: more bytes are needed.
+/// Finds the end of the first reply. Returns `Ok(None)` if more bytes are needed.
 pub(crate) fn scan(bytes: &[u8]) -> Result<Option<Reply>, ProtocolError> {
     let Some(end) = memchr::memchr(b'\n', bytes) else {
         return if bytes.len() > REPLY_BYTES_MAX { Err(ProtocolError::TooLong) } else { Ok(None) };

@@ -1,9 +1,9 @@
-//! When operations are due: pure arithmetic over nanoseconds.
+//! Computes when operations are due. Pure arithmetic on nanoseconds, without I/O.
 
 use crate::clock::SECOND_NS;
 use crate::config::{Config, Length, Pace};
 
-/// The instants at which an open loop's operations are due: evenly spaced, whatever the server does.
+/// The send times of an open loop, evenly spaced regardless of the server's progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Schedule {
     start_ns: u64,
@@ -13,7 +13,8 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// Warm-up and measurement together, the first operation due at `start_ns`.
+    /// Creates a schedule that covers the warm-up and the measurement. The first operation is due at
+    /// `start_ns`.
     pub fn new(rate_per_s: f64, config: &Config, start_ns: u64) -> Self {
         let warmup = (config.warmup.as_secs_f64() * rate_per_s).round() as u64;
         let measured = match config.length {
@@ -24,13 +25,13 @@ impl Schedule {
         Self { start_ns, interval_ns, issued: 0, total: warmup.saturating_add(measured) }
     }
 
-    /// When the next operation is due; None: all have been issued.
+    /// Returns when the next operation is due, or `None` if all have been issued.
     pub fn next_due_ns(&self) -> Option<u64> {
-        // Multiplied afresh each time: a running sum would drift.
+        // Multiply instead of accumulating, because a running sum would drift.
         (self.issued < self.total).then(|| self.start_ns + (self.issued as f64 * self.interval_ns) as u64)
     }
 
-    /// Take the next operation if it is due by `now_ns`; returns when it was due.
+    /// Takes the next operation if it is due by `now_ns`, and returns its scheduled time.
     pub fn take(&mut self, now_ns: u64) -> Option<u64> {
         let due_ns = self.next_due_ns().filter(|&due_ns| due_ns <= now_ns)?;
         self.issued += 1;
@@ -38,7 +39,7 @@ impl Schedule {
     }
 }
 
-/// How much a closed loop still has to send.
+/// The remaining time or operation count of a closed loop.
 #[derive(Clone, Debug)]
 pub(crate) struct Quota {
     measure_from_ns: u64,
@@ -47,7 +48,7 @@ pub(crate) struct Quota {
 }
 
 impl Quota {
-    /// Warm-up starts at `start_ns`; a length in operations counts from its end on.
+    /// Creates a quota whose warm-up starts at `start_ns`. Warm-up operations do not count against it.
     pub fn new(config: &Config, start_ns: u64) -> Self {
         let measure_from_ns = start_ns + config.warmup.as_nanos() as u64;
         match config.length {
@@ -58,7 +59,7 @@ impl Quota {
         }
     }
 
-    /// Take up to `want` operations at `now_ns`; 0: the run is over.
+    /// Takes up to `want` operations at `now_ns`. Returns 0 when the run is over.
     pub fn take(&mut self, want: u32, now_ns: u64) -> u32 {
         if now_ns >= self.end_ns {
             return 0;
@@ -72,7 +73,7 @@ impl Quota {
     }
 }
 
-/// Either loop's source of operations.
+/// The source of operations for an open or a closed loop.
 pub(crate) enum Source {
     Open(Schedule),
     Closed { quota: Quota, pipeline: u32 },

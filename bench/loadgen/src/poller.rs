@@ -1,4 +1,4 @@
-//! epoll, with a timer exact enough for due times.
+//! An epoll wrapper with a high-resolution timer for scheduled operations.
 
 use std::os::fd::{BorrowedFd, OwnedFd};
 
@@ -11,23 +11,23 @@ use rustix::time::{
 
 use crate::clock::to_timespec;
 
-/// Most events taken at once: due operations are sent between two batches, and between two events.
+/// Maximum number of events per poll. Due operations are sent between polls and between events.
 const EVENTS_MAX: usize = 256;
 const TIMER_TOKEN: u64 = u64::MAX;
 const NO_WAIT: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 
-/// What a socket is ready for.
+/// A readiness event for a socket.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ready {
-    /// The token it was added with.
+    /// The token with which the socket was registered.
     pub token: usize,
-    /// Readable, closed or broken: a read will tell.
+    /// The socket is readable, closed or in error. A read distinguishes these cases.
     pub readable: bool,
-    /// Writable, connected or broken.
+    /// The socket is writable, connected or in error.
     pub writable: bool,
 }
 
-/// Readiness of all sockets of a run.
+/// Polls all sockets of a run for readiness.
 pub(crate) struct Poller {
     epoll: OwnedFd,
     timer: OwnedFd,
@@ -37,7 +37,7 @@ pub(crate) struct Poller {
 }
 
 impl Poller {
-    /// With `spin`, waiting never sleeps.
+    /// Creates a poller. With `spin`, it busy-polls instead of sleeping.
     pub fn new(spin: bool) -> Result<Self, Errno> {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         let timer =
@@ -46,24 +46,25 @@ impl Poller {
         Ok(Self { epoll, timer, armed_ns: 0, events: Vec::with_capacity(EVENTS_MAX), spin })
     }
 
-    /// Watch a socket for reading, and for writing when `write`.
+    /// Registers a socket for read events, and for write events if `write` is true.
     pub fn add(&self, socket: BorrowedFd<'_>, token: usize, write: bool) -> Result<(), Errno> {
         epoll::add(&self.epoll, socket, EventData::new_u64(token as u64), interest(write))
     }
 
-    /// Change whether a socket is watched for writing.
+    /// Enables or disables write events for a socket.
     pub fn watch_writing(&self, socket: BorrowedFd<'_>, token: usize, write: bool) -> Result<(), Errno> {
         epoll::modify(&self.epoll, socket, EventData::new_u64(token as u64), interest(write))
     }
 
-    /// Wait for events, at most until `deadline_ns`, and replace `ready` by them.
+    /// Waits for events until `deadline_ns` at the latest, and replaces the contents of `ready` with them.
     pub fn wait(&mut self, deadline_ns: u64, ready: &mut Vec<Ready>) -> Result<(), Errno> {
         ready.clear();
         self.events.clear();
         let timeout = if self.spin {
             Some(&NO_WAIT)
         } else {
-            // A timer, since epoll's own timeout is rounded and comes late by the thread's timer slack.
+            // Use a timerfd, because epoll's own timeout is rounded and is delayed by the thread's timer
+            // slack.
             if self.armed_ns != deadline_ns {
                 let at = Itimerspec { it_interval: NO_WAIT, it_value: to_timespec(deadline_ns.max(1)) };
                 timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &at)?;
@@ -78,7 +79,7 @@ impl Poller {
         for event in &self.events {
             let flags = event.flags;
             match event.data.u64() {
-                // An expired timer stays readable until it is set again.
+                // An expired timer stays readable until it is rearmed.
                 TIMER_TOKEN => self.armed_ns = 0,
                 token => ready.push(Ready {
                     token: token as usize,

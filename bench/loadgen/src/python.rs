@@ -1,4 +1,4 @@
-//! The Python face: one function, keyword settings in, a dictionary out.
+//! The Python binding: one function that takes keyword settings and returns a dictionary.
 
 use std::time::Duration;
 
@@ -18,14 +18,14 @@ mod loadgen {
     use super::run;
 }
 
-/// Carry out one run; documented in `bench/_loadgen.pyi`.
+/// Runs the load once. Documented in `bench/_loadgen.pyi`.
 #[pyfunction]
 #[pyo3(signature = (
     host, port, *, rate=None, pipeline=1, connections=50, ops=None, duration_s=None, warmup_s=0.0, keys=100_000,
     key_size=16, value_size=100, reads=10, writes=1, distribution="uniform", zipf_exponent=0.99, expire_s=None,
     cluster=None, spin=false, lag_max_s=1.0, seed=1, username=None, password=None, protocol="redis",
 ))]
-// One keyword a setting is what the Python caller writes; a struct would only move the list.
+// Python callers pass one keyword per setting. A struct would only move the list elsewhere.
 #[allow(clippy::too_many_arguments)]
 fn run<'py>(
     py: Python<'py>,
@@ -96,7 +96,7 @@ fn run<'py>(
         seed,
         ..Config::new(host, port)
     };
-    // Ctrl-C ends the run; the pending exception is raised once it has ended.
+    // Ctrl-C stops the run. The pending exception is raised after it has stopped.
     let mut signal = None;
     let mut should_stop = || match Python::attach(|py| py.check_signals()) {
         Ok(()) => false,
@@ -112,7 +112,7 @@ fn run<'py>(
     }
 }
 
-/// AUTH with what there is; nothing without a password.
+/// Encodes the AUTH command. Returns no bytes if there is no password.
 fn login(username: Option<&str>, password: Option<&str>) -> Vec<u8> {
     let Some(password) = password else {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! What a run measured.
+//! Records and summarizes the measurements of a run.
 
 use std::collections::BTreeMap;
 
@@ -8,15 +8,15 @@ use crate::clock::SECOND_NS;
 use crate::connection::Task;
 use crate::workload::OpKind;
 
-/// Latencies below this are not told apart.
+/// Resolution of the latency histograms.
 const LATENCY_NS_MIN: u64 = 100;
-/// Longer latencies count as this long.
+/// Longer latencies are clamped to this value.
 const LATENCY_NS_MAX: u64 = 3_600 * SECOND_NS;
 const SIGNIFICANT_DIGITS: u8 = 3;
-/// Most kinds of error that are told apart; the rest count as `other`.
+/// Maximum number of distinct error kinds. Further kinds are counted as `other`.
 const ERROR_KINDS_MAX: usize = 64;
 
-/// A distribution of latencies in microseconds; all 0 when `count` is.
+/// A latency distribution in microseconds. All fields are 0 if `count` is 0.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LatencySummary {
     pub count: u64,
@@ -30,48 +30,51 @@ pub struct LatencySummary {
     pub max_us: f64,
 }
 
-/// What a run measured; the warm-up is left out everywhere.
+/// The results of a run. Operations of the warm-up are excluded.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Report {
-    /// From the end of the warm-up to the last answer, in seconds.
+    /// Seconds from the end of the warm-up to the last reply.
     pub elapsed_s: f64,
-    /// Operations that came due, whatever became of them.
+    /// Operations that were scheduled, regardless of their outcome.
     pub ops: u64,
     /// Operations answered without an error.
     pub ops_done: u64,
-    /// `ops_done` by `elapsed_s`.
+    /// `ops_done` divided by `elapsed_s`.
     pub rate_per_s: f64,
     /// Reads that found their key.
     pub hits: u64,
-    /// Reads that did not.
+    /// Reads that did not find their key.
     pub misses: u64,
-    /// Operations that failed, by the error's first word; `connection lost`, `unanswered` and `no owner` are our own.
+    /// Failed operations by error prefix. `connection lost`, `unanswered` and `no owner` come from the load
+    /// generator.
     pub errors: BTreeMap<String, u64>,
-    /// Operations never sent: no connection could take them within the longest lag.
+    /// Operations that were never sent, because no connection became available within the maximum lag.
     pub ops_shed: u64,
-    /// The server fell so far behind that operations were shed: latencies are too good.
+    /// True if the server fell so far behind that operations were shed. The latencies are then
+    /// underestimated.
     pub saturated: bool,
-    /// The run was ended from outside before its time.
+    /// True if the caller stopped the run early.
     pub interrupted: bool,
     /// MOVED and ASK replies that were followed.
     pub redirects: u64,
-    /// Slot tables taken over after the first.
+    /// Number of slot table refreshes, excluding the initial fetch.
     pub refreshes: u64,
     /// Connections that were lost or refused.
     pub connections_lost: u64,
-    /// From the due time (open loop) or the sending (closed loop) to the reply.
+    /// Time from the scheduled time (open loop) or the send time (closed loop) to the reply.
     pub latency: LatencySummary,
     pub read_latency: LatencySummary,
     pub write_latency: LatencySummary,
-    /// How late the load generator itself was with operations that a connection could take at once.
+    /// The load generator's own scheduling delay, for operations that found an available connection
+    /// immediately.
     pub lateness: LatencySummary,
     /// CPU seconds of the load generator.
     pub cpu_s: f64,
-    /// Servers that own slots.
+    /// Number of servers that own slots.
     pub primaries: usize,
 }
 
-/// Collects while the load runs.
+/// Collects measurements during a run.
 pub(crate) struct Recorder {
     measure_from_ns: u64,
     last_answer_ns: u64,
@@ -82,7 +85,7 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// Operations due before `measure_from_ns` are warm-up.
+    /// Creates a recorder that ignores operations due before `measure_from_ns` as warm-up.
     pub fn new(measure_from_ns: u64) -> Self {
         Self {
             measure_from_ns,
@@ -125,7 +128,8 @@ impl Recorder {
         self.last_answer_ns = now_ns;
     }
 
-    /// An operation failed; `error` is a reply's error line or our own name for it.
+    /// Records a failed operation. `error` is the reply's error prefix or a kind that the load generator
+    /// defines.
     pub fn failed(&mut self, task: &Task, error: &str) {
         if !self.counts(task) {
             return;
@@ -155,11 +159,11 @@ impl Recorder {
         self.report.connections_lost += 1;
     }
 
-    /// Close the books.
+    /// Builds the final report.
     pub fn finish(self, interrupted: bool, primaries: usize, cpu_ns: u64) -> Report {
         let elapsed_s = (self.last_answer_ns - self.measure_from_ns) as f64 / SECOND_NS as f64;
         let mut all = self.reads.clone();
-        // Both were made by `histogram`, so every value of the one fits the other.
+        // Both come from `histogram` and have the same bounds, so the merge cannot fail.
         if all.add(&self.writes).is_err() {
             all.reset();
         }

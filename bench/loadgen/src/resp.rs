@@ -1,20 +1,20 @@
-//! RESP2 replies: finding where each ends, and reading the rare one whose content matters.
+//! RESP2 replies: a fast scanner that finds where each ends, and a parser for the few whose content matters.
 
 use std::fmt;
 
-/// Largest reply that is held; a longer one ends its connection.
+/// Maximum size of a buffered reply. A longer reply closes its connection.
 pub(crate) const REPLY_BYTES_MAX: usize = 64 << 20;
-/// Deepest nesting of arrays that [`parse`] reads.
+/// Maximum array nesting depth that [`parse`] accepts.
 const DEPTH_MAX: usize = 8;
 
-/// What a reply is, as far as counting goes.
+/// Classification of a reply for the statistics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReplyKind {
     /// A simple string, an integer, a bulk string or an array.
     Value,
     /// The null bulk string or array.
     Nil,
-    /// The first line is the error.
+    /// An error reply. Its first line is the message.
     Error,
 }
 
@@ -22,11 +22,11 @@ pub(crate) enum ReplyKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reply {
     pub kind: ReplyKind,
-    /// Bytes it takes, line ends included.
+    /// Length in bytes, including line terminators.
     pub len: usize,
 }
 
-/// The server broke the protocol; its connection is of no further use.
+/// A protocol violation by the server, which makes the connection unusable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProtocolError {
     UnknownType(u8),
@@ -44,7 +44,8 @@ impl fmt::Display for ProtocolError {
     }
 }
 
-/// Find the end of the first reply; `Ok(None)`: more bytes are needed. Costs nothing per byte of a bulk string.
+/// Finds the end of the first reply. Returns `Ok(None)` if more bytes are needed. Skips bulk strings in
+/// constant time.
 pub(crate) fn scan(bytes: &[u8]) -> Result<Option<Reply>, ProtocolError> {
     let mut kind = None;
     let mut position = 0;
@@ -85,7 +86,7 @@ pub(crate) fn scan(bytes: &[u8]) -> Result<Option<Reply>, ProtocolError> {
     Ok(kind.map(|kind| Reply { kind, len: position }))
 }
 
-/// Type byte, rest of the line, and where the next line starts.
+/// The type byte, the rest of the line, and the offset of the next line.
 type Line<'a> = (u8, &'a [u8], usize);
 
 fn line_at(bytes: &[u8], position: usize) -> Result<Option<Line<'_>>, ProtocolError> {
@@ -99,7 +100,7 @@ fn line_at(bytes: &[u8], position: usize) -> Result<Option<Line<'_>>, ProtocolEr
     Ok(Some((tag, line.strip_suffix(b"\r").unwrap_or(line), position + end + 2)))
 }
 
-/// A length; None for -1, which is null.
+/// Parses a length. Returns `None` for -1, which means null.
 fn length(line: &[u8]) -> Result<Option<usize>, ProtocolError> {
     match integer(line)? {
         -1 => Ok(None),
@@ -115,7 +116,7 @@ fn integer(line: &[u8]) -> Result<i64, ProtocolError> {
     std::str::from_utf8(line).ok().and_then(|text| text.parse().ok()).ok_or(ProtocolError::BadLength)
 }
 
-/// A reply with its content.
+/// A parsed reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Value {
     Text(Vec<u8>),
@@ -125,7 +126,8 @@ pub(crate) enum Value {
     Array(Vec<Value>),
 }
 
-/// Read one whole reply, which [`scan`] found the end of; None when it is malformed or nested too deep.
+/// Parses one complete reply, as delimited by [`scan`]. Returns `None` if it is malformed or nested too
+/// deeply.
 pub(crate) fn parse(bytes: &[u8]) -> Option<Value> {
     parse_at(bytes, &mut 0, 0)
 }
@@ -148,7 +150,7 @@ fn parse_at(bytes: &[u8], position: &mut usize, depth: usize) -> Option<Value> {
         b'*' if depth < DEPTH_MAX => match length(line).ok()? {
             None => Value::Nil,
             Some(len) => {
-                // The length is the peer's word: grow as elements really come.
+                // The length comes from the peer and is untrusted, so do not preallocate.
                 let mut elements = Vec::new();
                 for _ in 0..len {
                     elements.push(parse_at(bytes, position, depth + 1)?);

@@ -1,11 +1,13 @@
-//! Hash slots, and the CLUSTER SLOTS reply that says who serves them.
+//! Hash slot computation and parsing of the CLUSTER SLOTS reply.
 
 use crate::resp::Value;
 
 /// Number of hash slots.
 pub(crate) const SLOT_COUNT: usize = 16_384;
 
-/// Hash slot of a key, by its hash tag when it has one (what stands between the first `{` and the next `}`).
+/// Returns the hash slot of a key. If the key has a hash tag (the text between the first `{` and the next
+/// `}`), only the tag is hashed.
+///
 /// Source: Redis cluster specification, "Key distribution model" and "Hash tags".
 pub(crate) fn key_slot(key: &[u8]) -> usize {
     usize::from(crc16(hash_tag(key).unwrap_or(key))) % SLOT_COUNT
@@ -18,7 +20,7 @@ fn hash_tag(key: &[u8]) -> Option<&[u8]> {
     rest.get(..close).filter(|tag| !tag.is_empty())
 }
 
-/// CRC16-XMODEM: polynomial 0x1021, start 0, not reflected.
+/// CRC16-XMODEM: polynomial 0x1021, initial value 0, not reflected.
 fn crc16(bytes: &[u8]) -> u16 {
     bytes.iter().fold(0, |crc, &byte| (crc << 8) ^ CRC_TABLE[usize::from((crc >> 8) as u8 ^ byte)])
 }
@@ -41,7 +43,7 @@ const fn crc_table() -> [u16; 256] {
     table
 }
 
-/// Slots `start` to `end`, both included, served by a primary. An empty host means the host that was asked.
+/// The slots `start..=end` and the primary that serves them. An empty host means the host that was queried.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SlotRange {
     pub start: usize,
@@ -50,8 +52,9 @@ pub(crate) struct SlotRange {
     pub port: u16,
 }
 
-/// Read a CLUSTER SLOTS reply: the primary of every range; ranges that make no sense are left out.
-/// None when the reply is no array, an error for one.
+/// Extracts the primary of each range from a CLUSTER SLOTS reply, skipping invalid ranges.
+///
+/// Returns `None` if the reply is not an array, for example an error.
 pub(crate) fn slot_ranges(reply: &Value) -> Option<Vec<SlotRange>> {
     let Value::Array(rows) = reply else {
         return None;

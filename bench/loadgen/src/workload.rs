@@ -1,4 +1,4 @@
-//! Which operations are made: the draw of kind and key, and their bytes on the wire.
+//! Generates operations (type and key) and encodes them for the wire.
 
 use rand::distr::{Distribution, Uniform};
 use rand::rngs::SmallRng;
@@ -7,10 +7,10 @@ use rand_distr::Zipf;
 
 use crate::config::{Config, KEY_PREFIX, KeyOrder, Protocol};
 
-/// Values are windows into a pool of random letters, at least this long, at random offsets.
+/// Minimum size of the pool of random letters. Each value is a slice of the pool at a random offset.
 const VALUE_POOL_BYTES_MIN: usize = 64 << 10;
 
-/// What an operation does.
+/// The type of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OpKind {
     Read,
@@ -21,7 +21,7 @@ pub(crate) enum OpKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Op {
     pub kind: OpKind,
-    /// Number of the key, below the key count.
+    /// The key's number, less than the key count.
     pub key: u64,
 }
 
@@ -31,7 +31,7 @@ enum KeyDraw {
     Sequential { next: u64 },
 }
 
-/// What stands around keys and values.
+/// The precomputed protocol bytes that surround keys and values.
 struct Frame {
     read_head: Vec<u8>,
     read_tail: Vec<u8>,
@@ -73,7 +73,7 @@ impl Frame {
     }
 }
 
-/// Draws operations and writes them as commands. The same configuration and seed give the same operations.
+/// Generates and encodes operations. The same configuration and seed produce the same operations.
 pub(crate) struct Workload {
     rng: SmallRng,
     draw: KeyDraw,
@@ -87,7 +87,7 @@ pub(crate) struct Workload {
 }
 
 impl Workload {
-    /// `config` has passed its check.
+    /// Creates a workload. `config` must already be validated.
     pub fn new(config: &Config) -> Self {
         let mut rng = SmallRng::seed_from_u64(config.seed);
         let letters = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
@@ -109,7 +109,7 @@ impl Workload {
         }
     }
 
-    /// Draw the next operation.
+    /// Generates the next operation.
     pub fn next_op(&mut self) -> Op {
         let kind = if self.writes == 0 {
             OpKind::Read
@@ -122,7 +122,7 @@ impl Workload {
         };
         let key = match &mut self.draw {
             KeyDraw::Uniform(uniform) => uniform.sample(&mut self.rng),
-            // Drawn from 1 to the count, as a whole number.
+            // The sample is an integer from 1 to the key count.
             KeyDraw::Zipf(zipf) => (zipf.sample(&mut self.rng) as u64).clamp(1, self.key_count) - 1,
             KeyDraw::Sequential { next } => {
                 let key = *next;
@@ -133,7 +133,7 @@ impl Workload {
         Op { kind, key }
     }
 
-    /// The text of a key: prefix, then the number in decimal, zero-padded to the key's size.
+    /// Formats a key: the prefix, then the decimal number, zero-padded to the key size.
     pub fn key(&mut self, number: u64) -> &[u8] {
         let mut text = itoa::Buffer::new();
         let digits = text.format(number).as_bytes();
@@ -143,7 +143,7 @@ impl Workload {
         &self.key
     }
 
-    /// Append the operation's command to `out`.
+    /// Appends the operation's command to `out`.
     pub fn encode(&mut self, op: Op, out: &mut Vec<u8>) {
         self.key(op.key);
         match op.kind {
@@ -172,7 +172,7 @@ impl KeyDraw {
             KeyOrder::Uniform => Self::Uniform(uniform()),
             KeyOrder::Zipf { exponent } => match Zipf::new(config.key_count as f64, exponent) {
                 Ok(zipf) => Self::Zipf(zipf),
-                // Cannot come from a checked configuration; uniform keys are still a run.
+                // Unreachable with a validated configuration. Fall back to uniform keys instead of panicking.
                 Err(_) => Self::Uniform(uniform()),
             },
             KeyOrder::Sequential => Self::Sequential { next: 0 },

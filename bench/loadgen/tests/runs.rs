@@ -1,4 +1,4 @@
-//! Whole runs against small fake servers: what a run counts, follows and bounds.
+//! End-to-end runs against small fake servers: statistics, redirects and limits.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use pycluster_loadgen::{Config, Length, Pace, RunError, Topology, run};
 
-/// What a fake server does with a command: the bytes to answer; None closes the connection.
+/// A fake server's command handler. Returns the reply bytes, or `None` to close the connection.
 type Behaviour = dyn Fn(&[String]) -> Option<Vec<u8>> + Send + Sync;
 
-/// Serve `behaviour` on a port of its own until the test process ends.
+/// Serves `behaviour` on an ephemeral port until the test process exits.
 fn serve(behaviour: Arc<Behaviour>) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -115,7 +115,7 @@ fn a_stall_is_felt_by_every_operation_that_came_due_meanwhile() {
     }));
     let config = Config { connections: 1, reads: 1, writes: 0, ..open(port, 1_000.0, 500) };
     let report = run(&config).unwrap();
-    // Of 500 operations, 300 came due in the stall, half of them at least 150 ms before its end.
+    // 300 of the 500 operations were scheduled during the stall, half of them at least 150 ms before its end.
     assert_eq!(report.ops_done, 500);
     assert!(report.latency.max_us > 299_000.0, "{:?}", report.latency);
     assert!(report.latency.p90_us > 240_000.0, "{:?}", report.latency);
@@ -158,12 +158,13 @@ fn what_is_no_reply_ends_the_connection_only() {
     assert_eq!(report.ops_done, 299);
 }
 
-/// A CLUSTER SLOTS reply that gives all slots to one server.
+/// Returns a CLUSTER SLOTS reply that assigns all slots to one server.
 fn all_slots(port: u64) -> Vec<u8> {
     format!("*1\r\n*3\r\n:0\r\n:16383\r\n*3\r\n$9\r\n127.0.0.1\r\n:{port}\r\n$1\r\nx\r\n").into_bytes()
 }
 
-/// Two servers of a cluster: all slots move from the first to the second after `moved_at` commands.
+/// Starts a two-server cluster whose slots all move from the first server to the second after `moved_at`
+/// commands.
 fn moving_cluster(moved_at: u64) -> u16 {
     let (count, target) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
     let (seen, to) = (Arc::clone(&count), Arc::clone(&target));

@@ -1,10 +1,9 @@
-//! What is different in our Lua: memory errors that 5.1.5 has, tables that scripts cannot change, and ways to end a
-//! script for good.
+//! Patches applied to Lua 5.1.5: memory safety fixes, read-only tables, and uncatchable script termination.
 
-/// One change of a file of Lua's.
+/// A search-and-replace patch to one Lua source file.
 pub struct Edit {
     pub file: &'static str,
-    /// Text of the file, and how often it occurs there.
+    /// The text to replace. It must occur exactly `times` times in the file.
     pub old: &'static str,
     pub times: usize,
     pub new: &'static str,
@@ -15,8 +14,8 @@ const fn edit(file: &'static str, old: &'static str, new: &'static str) -> Edit 
 }
 
 pub const EDITS: &[Edit] = &[
-    // CVE-2025-49844: while a chunk is parsed, nothing referred to the string that has its name, and a collection freed
-    // it. It lies on the stack now.
+    // CVE-2025-49844: nothing referenced the chunk name string during parsing, so the garbage collector could
+    // free it. Anchor it on the stack.
     edit(
         "lparser.c",
         "  luaX_setinput(L, &lexstate, z, luaS_new(L, name));\n",
@@ -30,28 +29,30 @@ pub const EDITS: &[Edit] = &[
         "  lua_assert(lexstate.fs == NULL);\n",
         "  lua_assert(lexstate.fs == NULL);\n  L->top--;  /* chunkname */\n",
     ),
-    // CVE-2025-46817: the number of elements overflowed, and more were pushed than the stack had room for.
+    // CVE-2025-46817: the element count overflowed, so more values were pushed than the stack could hold.
     edit(
         "lbaselib.c",
         "  n = e - i + 1;  /* number of elements */\n",
         "  n = ((double)e - (double)i >= LUAI_MAXCSTACK) ? 0 : e - i + 1;\n",
     ),
-    // CVE-2025-46819: the number of signs in a long bracket overflowed, and what lies before the buffer was read.
+    // CVE-2025-46819: the count of `=` signs in a long bracket overflowed, causing a read before the start of
+    // the buffer.
     edit(
         "llex.c",
         "    save_and_next(ls);\n    count++;\n",
         "    save_and_next(ls);\n    \
              if (++count > MAX_INT / 4) luaX_lexerror(ls, \"long bracket too long\", TK_EOS);\n",
     ),
-    // Precompiled chunks are believed without a check, so there are none: they are read as text, which they aren't.
+    // Lua does not verify precompiled bytecode, so disable it: every chunk is parsed as source text, and
+    // bytecode fails to parse.
     edit(
         "ldo.c",
         "  int c = luaZ_lookahead(p->z);\n  luaC_checkGC(L);\n  \
            tf = ((c == LUA_SIGNATURE[0]) ? luaU_undump : luaY_parser)(L, p->z,\n",
         "  luaC_checkGC(L);\n  tf = luaY_parser(L, p->z,\n",
     ),
-    // A pattern with thousands of items needed as many calls inside each other, and the stack has an end. One that tries
-    // for long is interrupted like a loop.
+    // Limit the recursion depth of pattern matching, because a pattern with thousands of items could overflow
+    // the C stack. Also call the count hook, so that a slow match can be interrupted like a loop.
     edit(
         "lstrlib.c",
         "  int level;  /* total",
@@ -81,8 +82,8 @@ pub const EDITS: &[Edit] = &[
          }\n\n\
          static const char *match_here (MatchState *ms, const char *s, const char *p) {\n",
     ),
-    // Only some letters of a long string counted for its place among the others, so that many could share one. The hash is
-    // MurmurHash3 (Austin Appleby, in the public domain), as in Valkey: `pairs` gives names in the same order.
+    // Lua hashes only some bytes of a long string, which makes collisions easy to produce. Use MurmurHash3
+    // (Austin Appleby, public domain) as Valkey does, so that `pairs` returns keys in the same order.
     edit(
         "lstring.c",
         "TString *luaS_newlstr (lua_State *L, const char *str, size_t l) {\n",
@@ -114,13 +115,13 @@ pub const EDITS: &[Edit] = &[
              h = h ^ ((h<<5)+(h>>2)+cast(unsigned char, str[l1-1]));\n",
         "  unsigned int h = hash_of(str, l);\n",
     ),
-    // Repeating nothing takes no time.
+    // Make `string.rep` return immediately for an empty string.
     edit(
         "lstrlib.c",
         "  while (n-- > 0)\n    luaL_addlstring(&b, s, l);\n",
         "  if (l == 0) n = 0;\n  while (n-- > 0)\n    luaL_addlstring(&b, s, l);\n",
     ),
-    // Tables can be made read-only, whichever way they are written to.
+    // Add read-only tables, enforced on every write path.
     edit("lobject.h", "  lu_byte lsizenode;", "  lu_byte readonly;\n  lu_byte lsizenode;"),
     edit("ltable.c", "  t->flags = cast_byte(~0);\n", "  t->flags = cast_byte(~0);\n  t->readonly = 0;\n"),
     edit(
@@ -174,7 +175,7 @@ pub const EDITS: &[Edit] = &[
          }\n\n\
          LUA_API int lua_error (lua_State *L) {\n",
     ),
-    // A script that is to end can't catch the error that ends it.
+    // A script that is being terminated cannot catch the error that terminates it.
     edit("lstate.h", "  lu_byte gcstate;", "  lu_byte ended;\n  lu_byte gcstate;"),
     edit("lstate.c", "  g->gcpause = LUAI_GCPAUSE;\n", "  g->ended = 0;\n  g->gcpause = LUAI_GCPAUSE;\n"),
     edit(
@@ -187,7 +188,8 @@ pub const EDITS: &[Edit] = &[
         "  r = auxresume(L, co, lua_gettop(L) - 1);\n  if (r < 0) {\n",
         "  r = auxresume(L, co, lua_gettop(L) - 1);\n  if (r < 0) {\n    if (lua_isended(L)) lua_error(L);\n",
     ),
-    // Errors of the server's are tables with the text in `err`; `pcall` has always given the text.
+    // Server errors are tables with the message in `err`. For backward compatibility, `pcall` returns just
+    // the message.
     edit(
         "lbaselib.c",
         "  status = lua_pcall(L, lua_gettop(L) - 1, LUA_MULTRET, 0);\n",

@@ -1,4 +1,4 @@
-//! Builds the interpreter of scripts: Lua 5.1 as the crate `lua-src` has it, with the changes of [`edits`].
+//! Builds the script interpreter: Lua 5.1 from the `lua-src` crate, with the patches in [`edits`].
 
 mod edits;
 
@@ -10,7 +10,8 @@ use std::sync::{Arc, Mutex};
 
 use edits::{EDITS, Edit};
 
-/// What scripts need of Lua. Files, processes and modules are none of their business.
+/// The Lua source files that scripts need. The libraries for files, processes and modules are deliberately
+/// left out.
 const SOURCES: [&str; 24] = [
     "lapi", "lauxlib", "lbaselib", "lcode", "ldebug", "ldo", "ldump", "lfunc", "lgc", "llex", "lmathlib",
     "lmem", "lobject", "lopcodes", "lparser", "lstate", "lstring", "lstrlib", "ltable", "ltablib", "ltm",
@@ -18,7 +19,7 @@ const SOURCES: [&str; 24] = [
 ];
 
 fn main() {
-    // The files, not their folder, whose time is new wherever the sources are unpacked.
+    // Watch the files instead of their directory, whose mtime changes whenever the sources are unpacked.
     println!("cargo:rerun-if-changed=build/main.rs");
     println!("cargo:rerun-if-changed=build/edits.rs");
     println!("cargo:rerun-if-env-changed=PYCLUSTER_LUA_SOURCE");
@@ -34,7 +35,8 @@ fn main() {
     compile(&edited);
 }
 
-/// Make the changes of a file. One whose text is not found as often as expected would be a hole that nobody notices.
+/// Applies the patches for one file. Panics if a patch does not match exactly as often as expected, because a
+/// silently skipped patch could leave a vulnerability.
 fn apply(file: &str, mut text: String) -> String {
     for Edit { old, new, times, .. } in EDITS.iter().filter(|edit| edit.file == file) {
         let found = text.matches(old).count();
@@ -50,20 +52,21 @@ fn compile(dir: &Path) {
         .files(files)
         .include(dir)
         .warnings(false)
-        // Also in debug builds: tests run scripts for as long as they do in production.
+        // Optimize in debug builds too, so that scripts in tests run as fast as in production.
         .opt_level(3)
-        // Errors leave functions by `_longjmp`, which saves no signal mask and is a tenth as slow.
+        // Raise errors with `_longjmp`, which does not save the signal mask and is ten times faster.
         .define("LUA_USE_ULONGJMP", None)
-        // A panic in a function of ours may pass through Lua's.
+        // A panic in a Rust callback may unwind through Lua's C frames.
         .flag_if_supported("-fexceptions")
         .flag_if_supported("-fno-common")
         .compile("pycluster_lua");
 }
 
-/// Where the crate `lua-src` has the sources of Lua 5.1.
+/// Returns the directory that holds the Lua 5.1 sources of the `lua-src` crate.
 ///
-/// It does not tell, but it does say where it panics, and it does that if the target is unknown. (`cargo metadata` knows
-/// too, but asks for crates that only tests need, which `pip install` has not fetched.)
+/// The crate does not expose the path. However, it panics on an unknown target, and the panic location
+/// reveals the path. (`cargo metadata` reports it too, but requires dev-dependencies that `pip install` has
+/// not fetched.)
 fn source_dir() -> PathBuf {
     let dir = env::var_os("PYCLUSTER_LUA_SOURCE").map_or_else(
         || {
@@ -86,7 +89,7 @@ fn source_dir() -> PathBuf {
     dir
 }
 
-/// The file of the place where `act` panics.
+/// Runs `act` and returns the path of the source file in which it panics.
 fn place_of_panic(act: impl FnOnce() + panic::UnwindSafe) -> String {
     let place = Arc::new(Mutex::new(String::new()));
     let found = Arc::clone(&place);

@@ -1,7 +1,8 @@
-//! A node without Python: `cargo run --release --example serve -- PORT [--cluster] [NAME VALUE ...]`.
+//! Runs a node without Python: `cargo run --release --example serve -- PORT [--cluster] [NAME VALUE ...]`.
 //!
-//! For benchmarks and for trying commands. With `--cluster` it owns all slots; settings have Redis's names. Port 0
-//! lets the system choose. Prints the port once it listens, and serves until it is killed.
+//! Intended for benchmarks and for trying out commands. With `--cluster`, the node owns all slots. Settings
+//! use their Redis names. Port 0 selects an ephemeral port. The node prints its port once it is listening,
+//! and serves until it is killed.
 
 use std::error::Error;
 use std::io::Write;
@@ -13,7 +14,7 @@ use pycluster_engine::server::Identity;
 use pycluster_engine::slot::SLOT_COUNT;
 use rustix::event::{PollFd, PollFlags, poll};
 
-/// Microseconds of a turn, as a node's process has it.
+/// Time budget of one event-loop iteration in microseconds, the same as in a real node process.
 const TURN_US: u64 = 1_000;
 
 fn main() -> Result<(), Box<dyn Error>> {

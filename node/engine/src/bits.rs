@@ -1,21 +1,22 @@
-//! Bitmaps: bits of byte strings, the highest bit of the first byte first.
+//! Bit operations on byte strings. Bit 0 is the most significant bit of the first byte.
 
-/// Number of bits that are set.
+/// Returns the number of set bits.
 #[inline]
 pub fn count(bytes: &[u8]) -> u64 {
     #[cfg(target_arch = "x86_64")]
     if bytes.len() >= WIDE_BYTES_MIN && std::arch::is_x86_feature_detected!("avx2") {
-        // SAFETY: the processor has what the function is compiled for.
+        // SAFETY: AVX2 support was just detected at run time, and every CPU with AVX2 also has POPCNT.
         return unsafe { count_avx2(bytes) };
     }
     count_words(bytes)
 }
 
-/// From so many bytes on, asking the processor what it can do is worth its while.
+/// Minimum length in bytes at which CPU feature detection pays off.
 #[cfg(target_arch = "x86_64")]
 const WIDE_BYTES_MIN: usize = 64;
 
-// Compiled for AVX2, the plain loop counts thirty-two bytes at a time; the baseline has not even an instruction for it.
+// With AVX2, the compiler vectorizes the loop to 32 bytes per step. Baseline x86-64 does not even have
+// POPCNT.
 #[cfg(target_arch = "x86_64")]
 #[target_feature(enable = "avx2,popcnt")]
 fn count_avx2(bytes: &[u8]) -> u64 {
@@ -29,7 +30,7 @@ fn count_words(bytes: &[u8]) -> u64 {
     words + rest.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
 }
 
-/// Number of bits set from bit `first` to bit `last`, both included and within the bytes.
+/// Returns the number of set bits in `first..=last`. The range must lie within `bytes`.
 pub fn count_between(bytes: &[u8], first: u64, last: u64) -> u64 {
     let (first_byte, last_byte) = (byte_of(first), byte_of(last));
     let before = bytes[first_byte] & !head_mask(first);
@@ -37,10 +38,10 @@ pub fn count_between(bytes: &[u8], first: u64, last: u64) -> u64 {
     count(&bytes[first_byte..=last_byte]) - u64::from(before.count_ones() + behind.count_ones())
 }
 
-/// The first bit that is `bit`, from bit `first` to bit `last`, both included and within the bytes.
+/// Returns the position of the first bit equal to `bit` in `first..=last`. The range must lie within `bytes`.
 pub fn find_between(bytes: &[u8], bit: bool, first: u64, last: u64) -> Option<u64> {
     let (first_byte, last_byte) = (byte_of(first), byte_of(last));
-    // Bits that are as wanted become ones.
+    // Invert the byte if necessary, so that matching bits are ones.
     let wanted = |index: usize| if bit { bytes[index] } else { !bytes[index] };
     let head = wanted(first_byte) & head_mask(first);
     if first_byte == last_byte {
@@ -59,17 +60,17 @@ fn byte_of(bit: u64) -> usize {
     (bit / 8) as usize
 }
 
-/// Ones from a bit on to its byte's end.
+/// Returns a mask from `bit` to the end of its byte.
 fn head_mask(bit: u64) -> u8 {
     0xff >> (bit % 8)
 }
 
-/// Ones from the beginning of a bit's byte up to it.
+/// Returns a mask from the start of the byte up to and including `bit`.
 fn tail_mask(bit: u64) -> u8 {
     0xff << (7 - bit % 8)
 }
 
-/// The first bit set in byte `index`, which is `byte`.
+/// Returns the absolute position of the first set bit in `byte`, which is located at `index`.
 fn position(index: usize, byte: u8) -> Option<u64> {
     (byte != 0).then(|| 8 * index as u64 + u64::from(byte.leading_zeros()))
 }
@@ -83,18 +84,18 @@ fn find_byte_other_than(bytes: &[u8], byte: u8) -> Option<usize> {
     bytes[start..].iter().position(|other| *other != byte).map(|index| start + index)
 }
 
-/// How strings of bits are combined.
+/// A bitwise operation on two strings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     And,
     Or,
     Xor,
-    /// The bits that the other string lacks.
+    /// Keeps the bits that are not set in the other string.
     AndNot,
 }
 
 impl Operation {
-    /// Combine another string into `result`. The shorter one counts as followed by zeros.
+    /// Combines `other` into `result`. The shorter string is padded with zeros.
     pub fn combine(self, result: &mut Vec<u8>, other: &[u8]) {
         if result.len() < other.len() {
             result.resize(other.len(), 0);
@@ -112,16 +113,17 @@ impl Operation {
     }
 }
 
-/// Bytes over which 64 bits may spread.
+/// Maximum number of bytes that an unaligned 64-bit field spans.
 const FIELD_BYTES_MAX: usize = 9;
 
-/// The number in `width` bits (1 to 64) from bit `offset` on; what lies behind the bytes is zero.
+/// Reads an unsigned field of `width` bits (1 to 64) at bit `offset`. Bits past the end of `bytes` read as
+/// zero.
 #[inline]
 pub fn read_field(bytes: &[u8], offset: u64, width: u32) -> u64 {
     (field_window(bytes, offset) << (offset % 8) >> (128 - width)) as u64
 }
 
-/// Write the lowest `width` bits (1 to 64) of a number from bit `offset` on; they lie within the bytes.
+/// Writes the lowest `width` bits (1 to 64) of `value` at bit `offset`. The field must lie within `bytes`.
 #[inline]
 pub fn write_field(bytes: &mut [u8], offset: u64, width: u32, value: u64) {
     let shift = 128 - width - (offset % 8) as u32;
@@ -132,7 +134,7 @@ pub fn write_field(bytes: &mut [u8], offset: u64, width: u32, value: u64) {
     bytes[first..end].copy_from_slice(&window.to_be_bytes()[..end - first]);
 }
 
-/// The bytes from the one of bit `offset` on, the first one highest.
+/// Loads the bytes starting with the one that contains bit `offset`, as a big-endian integer.
 #[inline]
 fn field_window(bytes: &[u8], offset: u64) -> u128 {
     let mut window = [0; 16];
@@ -152,7 +154,7 @@ mod tests {
         bytes.iter().flat_map(|byte| (0..8).map(move |bit| byte >> (7 - bit) & 1 == 1)).collect()
     }
 
-    /// Bytes with long runs, and two of their bits in order.
+    /// Generates bytes with long runs, and an ordered pair of bit positions within them.
     fn bytes_and_range() -> impl Strategy<Value = (Vec<u8>, u64, u64)> {
         let run = (prop_oneof![Just(0u8), Just(0xff), any::<u8>()], 1..90usize);
         prop::collection::vec(run, 1..4).prop_flat_map(|runs| {

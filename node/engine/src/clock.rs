@@ -1,56 +1,57 @@
-//! The one place in the engine where time and randomness enter.
+//! Clocks and random number generation for the engine.
 //!
-//! Everything else is handed a [`Now`] or a [`Rng`], so tests choose both.
+//! Other modules receive a [`Now`] or an [`Rng`] as an argument, so tests can control both.
 
 use std::sync::OnceLock;
 
-/// One reading of the clocks, taken once a batch of requests.
+/// A reading of both clocks, taken once per batch of requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// Microseconds since 1970-01-01 UTC; may be set back by people, so intervals are never measured with it.
+    /// Unix time in microseconds. The wall clock can be set back, so never measure intervals with it.
     pub unix_us: i64,
     /// Microseconds on CLOCK_MONOTONIC.
     pub monotonic_us: u64,
 }
 
 impl Now {
-    /// Read both clocks.
+    /// Reads both clocks.
     pub fn read() -> Self {
         let unix = rustix::time::clock_gettime(rustix::time::ClockId::Realtime);
         Self { unix_us: unix.tv_sec * 1_000_000 + unix.tv_nsec / 1_000, monotonic_us: monotonic_us() }
     }
 
-    /// Milliseconds since 1970-01-01 UTC.
+    /// Returns the Unix time in milliseconds.
     #[inline]
     pub fn unix_ms(&self) -> i64 {
         self.unix_us / 1_000
     }
 
-    /// Whole seconds that have passed since an earlier reading, whatever people did to the clock meanwhile.
+    /// Returns the whole seconds elapsed since `earlier`, unaffected by changes to the wall clock.
     #[inline]
     pub fn seconds_since(&self, earlier: Self) -> i64 {
         (self.monotonic_us.saturating_sub(earlier.monotonic_us) / 1_000_000) as i64
     }
 }
 
-/// Microseconds on CLOCK_MONOTONIC.
+/// Returns the time on `CLOCK_MONOTONIC` in microseconds.
 pub fn monotonic_us() -> u64 {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
     now.tv_sec as u64 * 1_000_000 + now.tv_nsec as u64 / 1_000
 }
 
-/// Milliseconds on CLOCK_BOOTTIME, which counts the time in which the machine was suspended: for what was promised to
-/// other hosts.
+/// Returns the time on `CLOCK_BOOTTIME` in milliseconds. This clock keeps running while the machine is
+/// suspended, so it is used for deadlines that other hosts rely on.
 pub fn boottime_ms() -> u64 {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     now.tv_sec as u64 * 1_000 + now.tv_nsec as u64 / 1_000_000
 }
 
-/// A cheap counter for timing single commands; [`ticks_to_us`] gives its differences a unit.
+/// Reads a cheap counter for timing individual commands. [`ticks_to_us`] converts a difference to
+/// microseconds.
 #[inline]
 pub fn ticks() -> u64 {
     #[cfg(target_arch = "x86_64")]
-    // SAFETY: RDTSC exists on every x86-64 processor and touches no memory.
+    // SAFETY: RDTSC is available on every x86-64 processor and does not access memory.
     unsafe {
         core::arch::x86_64::_rdtsc()
     }
@@ -61,7 +62,7 @@ pub fn ticks() -> u64 {
     }
 }
 
-/// Convert a difference of [`ticks`] to microseconds.
+/// Converts a difference of [`ticks`] to microseconds.
 #[inline]
 pub fn ticks_to_us(ticks: u64) -> f64 {
     ticks as f64 * *US_PER_TICK.get_or_init(calibrate)
@@ -69,7 +70,8 @@ pub fn ticks_to_us(ticks: u64) -> f64 {
 
 static US_PER_TICK: OnceLock<f64> = OnceLock::new();
 
-/// Compare the counter with the monotonic clock for a millisecond: 0.1 % is close enough for command statistics.
+/// Measures the counter against the monotonic clock for 1 ms. The resulting accuracy of 0.1% is enough for
+/// command statistics.
 fn calibrate() -> f64 {
     let (start_us, start_ticks) = (monotonic_us(), ticks());
     loop {
@@ -80,24 +82,24 @@ fn calibrate() -> f64 {
     }
 }
 
-/// A small generator for sampling and jitter (SplitMix64); not for secrets.
+/// A small pseudorandom generator (SplitMix64) for sampling and jitter. Not cryptographically secure.
 ///
 /// Source: Steele, Lea and Flood, "Fast splittable pseudorandom number generators", OOPSLA 2014.
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 
 impl Rng {
-    /// A generator that repeats itself for a seed.
+    /// Creates a deterministic generator from `seed`.
     pub fn from_seed(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// A generator seeded by the operating system.
+    /// Creates a generator seeded by the operating system.
     pub fn from_system() -> Self {
         Self(random_seeds()[0])
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 random bits.
     #[inline]
     pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
@@ -107,20 +109,20 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`; 0 when `bound` is 0. The bias is below `bound` / 2^64.
+    /// Returns a number in `0..bound`, or 0 if `bound` is 0. The bias is below `bound` / 2^64.
     #[inline]
     pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// A number in 0.0 to 1.0, 1.0 excluded.
+    /// Returns a number in `0.0..1.0`.
     #[inline]
     pub fn unit(&mut self) -> f64 {
         (self.next_u64() >> 11) as f64 / (1u64 << 53) as f64
     }
 }
 
-/// Seeds for keyed hashing, from the operating system's generator.
+/// Returns seeds for keyed hashing from the operating system's generator.
 pub fn random_seeds() -> [u64; 4] {
     let mut bytes = [0u8; 32];
     random_bytes(&mut bytes);
@@ -131,9 +133,9 @@ pub fn random_seeds() -> [u64; 4] {
     seeds
 }
 
-/// Fill with bytes that nobody can guess.
+/// Fills `bytes` with cryptographically secure random bytes.
 pub fn random_bytes(bytes: &mut [u8]) {
-    // Without randomness there is no protection from hash flooding, and no secret: better to end.
+    // Without randomness there are no secrets and no protection against hash flooding, so panic.
     getrandom::fill(bytes).expect("the operating system gives random bytes");
 }
 

@@ -1,23 +1,24 @@
-//! The process's limit of open descriptors, and what becomes of clients beyond it.
+//! The file descriptor limit of the process, and the handling of clients that exceed it.
 
 use std::os::fd::OwnedFd;
 
 use rustix::fs::{Mode, OFlags};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Descriptors for all that is no client: listeners, files, the bus, Python's own.
+/// File descriptors reserved for everything except clients: listeners, files, the bus and Python.
 const OTHERS: u64 = 128;
 
-/// Raise the limit of descriptors to what so many clients need, as far as the system allows it; for how many clients
-/// there is room then.
+/// Raises the file descriptor limit to fit `clients` connections, as far as the system allows. Returns how
+/// many clients fit.
 pub(crate) fn make_room_for(clients: u64) -> u64 {
     let wanted = clients.saturating_add(OTHERS);
     let old = getrlimit(Resource::Nofile);
-    // No limit at all is room enough.
+    // `None` means unlimited, which is always sufficient.
     let is_less = |limit: Option<u64>| limit.is_some_and(|limit| limit < wanted);
     if is_less(old.current) {
         let maximum = if is_less(old.maximum) { Some(wanted) } else { old.maximum };
-        // Only the privileged may raise the maximum; others may go up to it.
+        // Only a privileged process may raise the hard limit. Otherwise, raise the soft limit up to the hard
+        // limit.
         let raised = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum })
             .or_else(|_| setrlimit(Resource::Nofile, Rlimit { current: old.maximum, maximum: old.maximum }));
         if raised.is_err() {
@@ -31,19 +32,20 @@ fn room_in(limit: Option<u64>, clients: u64) -> u64 {
     limit.map_or(clients, |limit| clients.min(limit.saturating_sub(OTHERS).max(1)))
 }
 
-/// A descriptor kept in reserve, so that a client can still get the error that there are none left.
+/// A spare file descriptor, so that a client can still be accepted and sent an error when descriptors run
+/// out.
 #[derive(Debug, Default)]
 pub(crate) struct Reserve(Option<OwnedFd>);
 
 impl Reserve {
-    /// Fill the reserve, if it is empty and there is a descriptor to be had.
+    /// Opens the spare descriptor, if it is not open and one is available.
     pub fn fill(&mut self) {
         if self.0.is_none() {
             self.0 = rustix::fs::open("/dev/null", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).ok();
         }
     }
 
-    /// Give the reserve up; false when there was none.
+    /// Closes the spare descriptor. Returns false if it was not open.
     pub fn release(&mut self) -> bool {
         self.0.take().is_some()
     }

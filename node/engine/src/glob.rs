@@ -1,18 +1,19 @@
-//! Glob patterns as KEYS, SCAN and CONFIG GET know them.
+//! Glob patterns, as used by KEYS, SCAN and CONFIG GET.
 //!
-//! `*`: any bytes; `?`: any byte; `[abc]`, `[a-z]`, `[^abc]`: a byte of a class; `\`: the next byte as it stands.
+//! `*` matches any sequence of bytes and `?` any single byte. `[abc]`, `[a-z]` and `[^abc]` match one byte of
+//! a class. `\` escapes the next byte.
 
-/// Whether a pattern matches the whole text, ASCII letters of either case being equal if `nocase`.
+/// Returns true if `pattern` matches all of `text`. With `nocase`, ASCII case is ignored.
 ///
-/// Takes time proportional to the product of both lengths at most: since every part of a pattern between two stars
-/// takes a fixed number of bytes, it is enough to go back to the last star, never further.
+/// Runs in O(pattern length × text length). Each part of a pattern between two stars matches a fixed number
+/// of bytes, so it is enough to backtrack to the most recent star.
 pub fn matches(pattern: &[u8], text: &[u8], nocase: bool) -> bool {
-    // Redis tries no star against an empty text.
+    // As in Redis, a star does not match an empty text.
     if text.is_empty() {
         return pattern.is_empty();
     }
     let (mut at, mut position) = (0, 0);
-    // What follows the last star, and where in the text that was tried last.
+    // Backtracking point: the pattern index after the last star, and the text position last tried there.
     let mut star: Option<(usize, usize)> = None;
     loop {
         if pattern.get(at) == Some(&b'*') {
@@ -37,28 +38,28 @@ pub fn matches(pattern: &[u8], text: &[u8], nocase: bool) -> bool {
     }
 }
 
-/// A glob pattern that knows whether it is a mere prefix, as most are: comparing is faster than matching.
+/// A glob pattern with a fast path for the common `prefix*` form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pattern {
     text: Box<[u8]>,
-    /// Bytes before a star that ends the pattern and is all that is special in it.
+    /// Length of the literal prefix, if a trailing star is the only special character.
     prefix: Option<usize>,
 }
 
 impl Pattern {
-    /// The pattern that a text stands for.
+    /// Compiles a pattern.
     pub fn new(text: &[u8]) -> Self {
         let special = text.iter().position(|byte| b"*?[\\".contains(byte));
         let prefix = special.filter(|at| *at + 1 == text.len() && text[*at] == b'*');
         Self { text: text.into(), prefix }
     }
 
-    /// The text.
+    /// Returns the source text of the pattern.
     pub fn text(&self) -> &[u8] {
         &self.text
     }
 
-    /// Whether it matches the whole name.
+    /// Returns true if the pattern matches all of `name`.
     #[inline]
     pub fn matches(&self, name: &[u8]) -> bool {
         match self.prefix {
@@ -68,7 +69,7 @@ impl Pattern {
     }
 }
 
-/// Match the element at `at`, which is no star, with a byte; returns where the next element begins.
+/// Matches the non-star element at `at` against `byte`. Returns the index of the next element on a match.
 fn match_one(pattern: &[u8], at: usize, byte: u8, nocase: bool) -> Option<usize> {
     let fold = |byte: u8| if nocase { byte.to_ascii_lowercase() } else { byte };
     match pattern[at..] {
@@ -80,7 +81,8 @@ fn match_one(pattern: &[u8], at: usize, byte: u8, nocase: bool) -> Option<usize>
     }
 }
 
-/// Match the class that begins behind the bracket; one that is not closed ends with the pattern.
+/// Matches the class that starts after the opening bracket. An unclosed class extends to the end of the
+/// pattern.
 fn match_class(pattern: &[u8], start: usize, byte: u8, nocase: bool) -> Option<usize> {
     let fold = |byte: u8| if nocase { byte.to_ascii_lowercase() } else { byte };
     let negated = pattern.get(start) == Some(&b'^');
@@ -90,7 +92,7 @@ fn match_class(pattern: &[u8], start: usize, byte: u8, nocase: bool) -> Option<u
         match pattern[at..] {
             [] => break,
             [b'\\', escaped, ..] => {
-                // An escaped byte keeps its case even when cases are equal elsewhere.
+                // An escaped byte is case-sensitive even with `nocase`.
                 found |= escaped == byte;
                 at += 2;
             }
@@ -111,7 +113,7 @@ fn match_class(pattern: &[u8], start: usize, byte: u8, nocase: bool) -> Option<u
     (found != negated).then_some(at)
 }
 
-/// Bytes are ordered as C's signed characters are, so that classes match here what they match in Redis.
+/// Compares bytes as signed C characters, so that ranges match the same bytes as in Redis.
 fn in_range(first: u8, last: u8, byte: u8, fold: impl Fn(u8) -> u8) -> bool {
     let (low, high) = if first as i8 <= last as i8 { (first, last) } else { (last, first) };
     (fold(low) as i8..=fold(high) as i8).contains(&(fold(byte) as i8))

@@ -1,6 +1,7 @@
-//! The data path of a pycluster node: protocol, keyspace, commands, eviction, reactor.
+//! The data path of a pycluster node: protocol, keyspace, commands, eviction and reactor.
 //!
-//! The library knows no Python; `python.rs` (feature `python`) is a thin binding over [`engine::Engine`].
+//! The library does not depend on Python. `python.rs` (feature `python`) is a thin binding over
+//! [`engine::Engine`].
 
 pub mod access;
 pub mod acl;
@@ -54,6 +55,6 @@ pub mod tls;
 pub mod tracking;
 mod version;
 
-/// Counts what is allocated, as it is allocated: `maxmemory` is held against it.
+/// Tracks the number of allocated bytes, against which `maxmemory` is enforced.
 #[global_allocator]
 static ALLOCATOR: memory::CountingAllocator = memory::CountingAllocator;

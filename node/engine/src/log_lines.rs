@@ -1,6 +1,7 @@
-//! What the engine has to say in the log of its process: kept until the process writes it there.
+//! Buffers the engine's log messages until the node process writes them to its log.
 //!
-//! Only the process knows the form of its log, and where it is by now. Threads of all engines add lines.
+//! Only the process knows the log's format and current destination. The buffer is shared by the threads of
+//! all engines.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,15 +9,15 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::text::escape_controls;
 
-/// Lines kept where nobody writes a log; the oldest go first.
+/// Maximum number of buffered lines, in case they are never collected. The oldest are dropped first.
 const LINES_MAX: usize = 1_000;
 const LINE_CHARACTERS_MAX: usize = 4_096;
 
 static LINES: Mutex<VecDeque<String>> = Mutex::new(VecDeque::new());
-/// Whether there are any, which is asked after each turn.
+/// True if there are buffered lines. Checked after each event-loop iteration.
 static ANY: AtomicBool = AtomicBool::new(false);
 
-/// Add a line. `text` may come from a client, so it is truncated and cannot begin another line.
+/// Adds a line. `text` may come from a client, so it is truncated and its control characters are escaped.
 pub fn add(text: &str) {
     let line = escape_controls(text.chars().take(LINE_CHARACTERS_MAX).collect());
     let mut lines = LINES.lock().unwrap_or_else(PoisonError::into_inner);
@@ -27,12 +28,12 @@ pub fn add(text: &str) {
     ANY.store(true, Ordering::Release);
 }
 
-/// Whether [`take`] has something to give.
+/// Returns true if there are lines for [`take`] to return.
 pub fn any() -> bool {
     ANY.load(Ordering::Acquire)
 }
 
-/// The lines since the last call.
+/// Removes and returns all buffered lines.
 pub fn take() -> Vec<String> {
     let mut lines = LINES.lock().unwrap_or_else(PoisonError::into_inner);
     ANY.store(false, Ordering::Release);

@@ -1,17 +1,21 @@
-//! What the serving thread asks of the kernel's scheduler.
+//! Kernel scheduler settings for the event-loop thread.
 
 use std::io;
 
-/// Less than the least that the kernel gives by itself, 700 us, and long enough for switches to cost next to nothing.
+/// Shorter than the kernel's smallest default time slice (700 us), but long enough that context switches cost
+/// very little.
 const SLICE_NS: u64 = 500_000;
 
-/// Let the calling thread run in short slices. Its share of a core stays the same; but when a request wakes it, it comes
-/// before those with longer ones, instead of waiting for the end of theirs. Threads that it starts have the usual ones.
+/// Requests a short time slice for the calling thread. Its CPU share is unchanged, but when a request wakes
+/// it, it preempts threads with longer slices instead of waiting for them. Threads that it spawns get the
+/// default slice.
 ///
-/// A thread that was given a policy or a priority of its own is left as it is. Linux before 6.12 ignores the wish.
+/// A thread with a non-default policy or a raised priority is left unchanged. Linux before 6.12 ignores the
+/// request.
 ///
 /// # Errors
-/// The system refused, as a sandbox may.
+///
+/// Returns an error if the system call is denied, for example by a sandbox.
 pub fn ask_for_short_slices() -> io::Result<()> {
     let mut attributes = attributes()?;
     if attributes.sched_policy != libc::SCHED_OTHER as u32 || attributes.sched_nice < 0 {
@@ -19,12 +23,14 @@ pub fn ask_for_short_slices() -> io::Result<()> {
     }
     attributes.sched_runtime = SLICE_NS;
     attributes.sched_flags = libc::SCHED_FLAG_RESET_ON_FORK as u64;
-    // SAFETY: the kernel reads a struct of the size that it has written into it itself.
+    // SAFETY: `attributes` is a live `sched_attr`, and the kernel reads only `attributes.size` bytes, which
+    // `sched_getattr` set to at most the size of the struct.
     checked(unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) })
 }
 
 fn attributes() -> io::Result<libc::sched_attr> {
-    // SAFETY: the struct is all numbers, and the kernel writes no more than the size that it is told.
+    // SAFETY: `sched_attr` contains only integers, so all zeros is a valid value. The kernel writes at most
+    // `bytes` bytes, the size of the struct.
     unsafe {
         let mut attributes: libc::sched_attr = std::mem::zeroed();
         let bytes = size_of::<libc::sched_attr>() as libc::c_uint;
@@ -53,7 +59,7 @@ mod tests {
             let usual_ns = slice_ns();
             rustix::process::setpriority_process(None, 19).unwrap();
             ask_for_short_slices().unwrap();
-            // A kernel that knows no such wish shows no slices.
+            // A kernel without custom time slices reports 0.
             assert_eq!(slice_ns(), if usual_ns == 0 { 0 } else { SLICE_NS });
             assert_eq!(attributes().unwrap().sched_nice, 19);
             assert_eq!(spawn(slice_ns).join().unwrap(), usual_ns);

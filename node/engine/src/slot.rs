@@ -1,4 +1,4 @@
-//! Hash slots: which of the 16 384 a key belongs to.
+//! Hash slots: maps each key to one of 16,384 slots.
 
 /// Number of hash slots in a cluster.
 pub const SLOT_COUNT: u16 = 16_384;
@@ -8,27 +8,27 @@ pub const SLOT_COUNT: u16 = 16_384;
 pub struct SlotIndex(u16);
 
 impl SlotIndex {
-    /// The highest.
+    /// The highest slot.
     pub const LAST: Self = Self(SLOT_COUNT - 1);
 
-    /// The slot with this index, or `None` when there is no such slot.
+    /// Returns the slot with this index, or `None` if the index is out of range.
     pub fn new(index: u16) -> Option<Self> {
         (index < SLOT_COUNT).then_some(Self(index))
     }
 
-    /// The index as a number below [`SLOT_COUNT`].
+    /// Returns the slot number.
     #[inline]
     pub fn get(self) -> u16 {
         self.0
     }
 
-    /// The index for use in arrays of [`SLOT_COUNT`] elements.
+    /// Returns the slot number as an index into arrays of [`SLOT_COUNT`] elements.
     #[inline]
     pub fn index(self) -> usize {
         usize::from(self.0)
     }
 
-    /// All slots in order.
+    /// Iterates over all slots in ascending order.
     pub fn all() -> impl DoubleEndedIterator<Item = SlotIndex> {
         (0..SLOT_COUNT).map(SlotIndex)
     }
@@ -40,7 +40,7 @@ pub struct SlotSet(Box<[u64; SET_WORDS]>);
 
 const SET_WORDS: usize = SLOT_COUNT as usize / u64::BITS as usize;
 
-/// Bytes of a set's bitmap.
+/// Size of a slot bitmap in bytes.
 pub const SLOT_BITMAP_BYTES: usize = SLOT_COUNT as usize / 8;
 
 impl Default for SlotSet {
@@ -50,8 +50,8 @@ impl Default for SlotSet {
 }
 
 impl SlotSet {
-    /// The set of a bitmap of [`SLOT_BITMAP_BYTES`], of which slot 0 is the lowest bit of the first byte; `None` for one of
-    /// another length.
+    /// Builds a set from a bitmap in which slot 0 is the least significant bit of the first byte. Returns
+    /// `None` unless the length is [`SLOT_BITMAP_BYTES`].
     pub fn from_bitmap(bytes: &[u8]) -> Option<Self> {
         let mut set = Self::default();
         let (words, rest) = bytes.as_chunks();
@@ -67,44 +67,44 @@ impl SlotSet {
         self.0.iter().flat_map(|word| word.to_le_bytes()).collect()
     }
 
-    /// Whether the slot is in the set.
+    /// Returns true if the set contains `slot`.
     #[inline]
     pub fn contains(&self, slot: SlotIndex) -> bool {
         self.0[slot.index() / 64] >> (slot.index() % 64) & 1 != 0
     }
 
-    /// Put a slot in.
+    /// Adds a slot to the set.
     pub fn insert(&mut self, slot: SlotIndex) {
         self.0[slot.index() / 64] |= 1 << (slot.index() % 64);
     }
 
-    /// Take a slot out.
+    /// Removes a slot from the set.
     pub fn remove(&mut self, slot: SlotIndex) {
         self.0[slot.index() / 64] &= !(1 << (slot.index() % 64));
     }
 
-    /// Whether there is no slot in it.
+    /// Returns true if the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(|word| *word == 0)
     }
 
-    /// The lowest slot.
+    /// Returns the lowest slot in the set.
     pub fn first(&self) -> Option<SlotIndex> {
         let word = self.0.iter().position(|word| *word != 0)?;
         SlotIndex::new((64 * word) as u16 + self.0[word].trailing_zeros() as u16)
     }
 
-    /// All slots in order.
+    /// Iterates over the slots of the set in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = SlotIndex> {
         SlotIndex::all().filter(|slot| self.contains(*slot))
     }
 
-    /// Whether all slots of this set are in another.
+    /// Returns true if every slot of this set is in `other`.
     pub fn is_subset_of(&self, other: &Self) -> bool {
         self.0.iter().zip(&*other.0).all(|(mine, others)| mine & !others == 0)
     }
 
-    /// Whether there is a slot that is in both.
+    /// Returns true if the sets have a slot in common.
     pub fn meets(&self, other: &Self) -> bool {
         self.0.iter().zip(&*other.0).any(|(mine, others)| mine & others != 0)
     }
@@ -118,8 +118,8 @@ impl FromIterator<SlotIndex> for SlotSet {
     }
 }
 
-/// The part of a key that decides its slot: what stands between the first `{` and the first `}` after it,
-/// unless that is empty; else the whole key.
+/// Returns the part of a key that determines its slot: the bytes between the first `{` and the next `}`. If
+/// that tag is missing or empty, returns the entire key.
 #[inline]
 pub fn hash_tag(key: &[u8]) -> &[u8] {
     let Some(open) = memchr::memchr(b'{', key) else {
@@ -132,7 +132,7 @@ pub fn hash_tag(key: &[u8]) -> &[u8] {
     }
 }
 
-/// Map a key to its hash slot (CRC16-XMODEM of the hash tag, modulo 16 384).
+/// Maps a key to its hash slot (CRC16-XMODEM of the hash tag, modulo 16,384).
 ///
 /// Source: Redis cluster specification, "Key distribution model" and "Hash tags".
 #[inline]
@@ -140,8 +140,8 @@ pub fn key_slot(key: &[u8]) -> SlotIndex {
     SlotIndex(crc16(hash_tag(key)) & (SLOT_COUNT - 1))
 }
 
-/// The slot that all keys matching a glob pattern are in, when that is certain: that of the key it names, if nothing in
-/// it can match several texts, or of a whole hash tag in front of everything that can.
+/// Returns the single slot that contains all keys matching a glob pattern, if that can be determined. This is
+/// the case if the pattern has no special characters, or has a complete hash tag before the first one.
 pub fn pattern_slot(pattern: &[u8]) -> Option<SlotIndex> {
     let special = pattern.iter().position(|byte| matches!(byte, b'*' | b'?' | b'[' | b'\\'));
     let Some(special) = special else {
@@ -184,8 +184,8 @@ const fn make_tables() -> [[u16; 256]; 8] {
     tables
 }
 
-/// CRC16-XMODEM, eight bytes a step: one byte a step costs a table look-up's latency each, which at 50-byte keys
-/// was a tenth of a GET.
+/// CRC16-XMODEM using slicing-by-8. The bytewise algorithm waits for one table lookup per byte, which took a
+/// tenth of the time of a GET with 50-byte keys.
 fn crc16(bytes: &[u8]) -> u16 {
     let mut crc = 0u16;
     let mut chunks = bytes.chunks_exact(8);

@@ -1,4 +1,5 @@
-//! Nodes for unit tests: without sockets for commands, with sockets for what happens between clients.
+//! Unit test fixtures: a node without sockets for testing commands, and one with sockets for testing
+//! interactions between clients.
 
 mod host;
 mod system;
@@ -20,10 +21,10 @@ use crate::server::{Core, Identity, Server};
 pub use host::{Host, Wire};
 pub use system::{Scratch, resident_kb};
 
-/// Unix time at which a node under test begins, in milliseconds.
+/// Initial Unix time of a test node, in milliseconds.
 pub const START_MS: i64 = 1_700_000_000_000;
 
-/// A node and one client of it.
+/// A node without sockets, with one client session.
 pub struct Node {
     pub core: Core,
     pub session: Session,
@@ -32,12 +33,12 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node alone.
+    /// Creates a standalone node.
     pub fn alone() -> Self {
         Self::new(false)
     }
 
-    /// A member of a cluster that has not heard of the others.
+    /// Creates a cluster node that has no topology yet.
     pub fn member() -> Self {
         Self::new(true)
     }
@@ -58,7 +59,7 @@ impl Node {
         Self { core, session, protocol: Protocol::Resp2, others: Vec::new() }
     }
 
-    /// Connect more clients, numbered from 2 on; the other ends of their sockets.
+    /// Connects `count` more clients, with ids starting at 2. Returns the client ends of their sockets.
     pub fn connect_others(&mut self, count: usize) -> Vec<UnixStream> {
         let server = &mut self.core.server;
         if server.clients.is_empty() {
@@ -80,7 +81,7 @@ impl Node {
         (0..count).map(connect).collect()
     }
 
-    /// Run a command as another client, a session that is known by its id alone.
+    /// Runs a command as another client, using a socketless session with the given id.
     pub fn run_as(&mut self, id: u64, words: &str) -> String {
         let index = self.others.iter().position(|session| session.id == id).unwrap_or_else(|| {
             let key = ClientKey { index: u32::MAX, stamp: id as u32 };
@@ -97,26 +98,26 @@ impl Node {
         reply
     }
 
-    /// Let time pass.
+    /// Advances the clock.
     pub fn wait_ms(&mut self, milliseconds: u32) {
         let now = &mut self.core.server.now;
         now.unix_us += i64::from(milliseconds) * 1_000;
         now.monotonic_us += u64::from(milliseconds) * 1_000;
     }
 
-    /// Run a command, its words separated by single spaces; the reply as it would be sent.
+    /// Runs a command whose arguments are separated by single spaces. Returns the encoded reply.
     pub fn run(&mut self, words: &str) -> String {
         let words: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
         String::from_utf8_lossy(&self.run_words(&words)).into_owned()
     }
 
-    /// Run a command of any bytes.
+    /// Runs a command with binary arguments.
     pub fn run_words(&mut self, words: &[&[u8]]) -> Vec<u8> {
         let args: Vec<Arg> = words.iter().map(|word| Arg::from(word.to_vec())).collect();
         self.run_args(Args::owned(&args))
     }
 
-    /// Run a command whose arguments lie in allocations of their own.
+    /// Runs a command whose arguments are separately allocated.
     pub fn run_args(&mut self, args: Args<'_>) -> Vec<u8> {
         let mut reply = Reply::new(self.protocol);
         let prepared = dispatch::prepare(&self.core, &self.session, args);
@@ -124,19 +125,19 @@ impl Node {
         reply.queue.io_slices().iter().flat_map(|piece| piece.to_vec()).collect()
     }
 
-    /// Have changes replicated, as if there were replicas.
+    /// Enables the replication stream, as if a replica were connected.
     pub fn follow(&mut self) {
         let Core { keyspace, server, .. } = &mut self.core;
         server.set_stream_wanted(keyspace, true);
         server.stream.set_messages_wanted(true);
     }
 
-    /// The commands replicated since the last call, separated by `; `.
+    /// Returns the commands replicated since the last call, separated by `; `.
     pub fn replicated(&mut self) -> String {
         replicated_by(&mut self.core)
     }
 
-    /// Run commands, and compare what is replicated of each.
+    /// Runs each command and asserts what it replicates.
     pub fn expect_replicated(&mut self, conversation: &[(&str, &str)]) {
         for (words, replicated) in conversation {
             self.run(words);
@@ -144,7 +145,7 @@ impl Node {
         }
     }
 
-    /// Run commands and compare their replies.
+    /// Runs each command and asserts its reply.
     pub fn expect(&mut self, conversation: &[(&str, &str)]) {
         for (words, reply) in conversation {
             assert_eq!(self.run(words), *reply, "{words}");
@@ -152,7 +153,7 @@ impl Node {
     }
 }
 
-/// The commands that a node has replicated since the last call, separated by `; `.
+/// Returns the commands that a node has replicated since the last call, separated by `; `.
 pub fn replicated_by(core: &mut Core) -> String {
     let Core { keyspace, server, .. } = core;
     server.settle(keyspace);

@@ -2,7 +2,8 @@
 
 use std::fmt::Write;
 
-/// `text` with control characters, line separators and bidirectional overrides written as `\x0a` or `\u202e`.
+/// Returns `text` with control characters, line separators and bidirectional overrides escaped as `\x0a` or
+/// `\u202e`.
 pub fn escape_controls(text: String) -> String {
     if !text.contains(is_control) {
         return text;

@@ -1,4 +1,4 @@
-//! Which servers this one can stand in for.
+//! The server names and versions that the engine reports for compatibility.
 
 use std::fmt;
 
@@ -6,13 +6,13 @@ use std::fmt;
 pub const REDIS_VERSION: Version = Version([8, 6, 2]);
 /// The `redis-ver` field of RDB files. As in Valkey, it is independent of the version reported to clients.
 pub const RDB_REDIS_VERSION: &str = "7.2.4";
-/// The version of Valkey that has the commands and settings that are here.
+/// The Valkey version whose commands and settings are implemented.
 pub const VALKEY_VERSION: Version = Version([9, 1, 0]);
 /// The server name in HELLO. redis-py enables client-side caching only with this name and version 7.4 or later.
 pub const HELLO_SERVER: &str = "redis";
-/// The version of memcached whose protocol is here.
+/// The memcached version whose protocol is implemented.
 pub const MEMCACHED_VERSION: &str = "1.6.41";
-/// What INFO calls this server.
+/// The server name in INFO.
 pub const SERVER_NAME: &str = "pycluster";
 
 /// A version number: major, minor and patch.
@@ -20,14 +20,14 @@ pub const SERVER_NAME: &str = "pycluster";
 pub struct Version([u8; 3]);
 
 impl Version {
-    /// Parse `MAJOR.MINOR.PATCH`, where each part is 0 to 255.
+    /// Parses `MAJOR.MINOR.PATCH`, where each part is 0 to 255.
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('.').map(|part| part.parse().ok());
         let version = Self([parts.next()??, parts.next()??, parts.next()??]);
         parts.next().is_none().then_some(version)
     }
 
-    /// The form that scripts compare: `7.2.4` is `0x070204`.
+    /// Returns the numeric form that scripts compare: `7.2.4` is `0x070204`.
     pub fn number(self) -> u32 {
         let [major, minor, patch] = self.0;
         u32::from_be_bytes([0, major, minor, patch])

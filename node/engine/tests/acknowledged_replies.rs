@@ -1,8 +1,9 @@
-//! No reply reveals an unconfirmed change, for every command in the command table.
+//! Checks, for every command in the command table, that no reply reveals an unconfirmed change.
 //!
-//! A primary makes changes that never reach its replica, and the replica is promoted. The promoted replica is the oracle: every
-//! reply that the old primary has released must be the reply that the new primary gives. Replies that the old primary has
-//! deferred must become errors, even when it returns as the primary and its new history passes their offsets.
+//! A primary makes changes that never reach its replica, and the replica is promoted. The promoted replica is
+//! the oracle: every reply that the old primary has released must match the new primary's reply. Replies that
+//! the old primary has deferred must become errors, even if it becomes the primary again and its new history
+//! passes their offsets.
 
 #[path = "fuzz/commands.rs"]
 #[allow(dead_code)]
@@ -20,7 +21,7 @@ use pycluster_engine::clock::Rng;
 use pycluster_engine::command_table::{CommandSpec, Flags, Group};
 use pycluster_engine::commands::registry;
 
-/// One key of each type, in slots of their own.
+/// One key of each type, each in a separate slot.
 const DATA: &[&str] = &[
     "SET string 1",
     "SET {string}2 x PX 100000",
@@ -70,7 +71,8 @@ const EXAMPLES: &[&str] = &[
 /// The payload of DUMP for the string `x`.
 const DUMPED: &[u8] = b"\x00\x01xP\x00\xed\xaaO\xce#\xba/$";
 
-/// Name prefixes of the commands that describe a node or a connection rather than the data set, and are exempt from the rule (`docs/reliability.md`).
+/// Name prefixes of the commands that describe a node or a connection rather than the data set. They are
+/// exempt from the rule (see `docs/reliability.md`).
 const DIAGNOSTICS: &[&str] = &[
     "acl|genpass",
     "bgrewriteaof",
@@ -96,7 +98,7 @@ const DIAGNOSTICS: &[&str] = &[
     "wait",
 ];
 
-/// A primary with an in-sync replica, both with [`DATA`].
+/// A primary and an in-sync replica, both loaded with [`DATA`].
 struct Shard {
     primary: Node,
     replica: Node,
@@ -120,7 +122,7 @@ impl Shard {
         shard
     }
 
-    /// Send commands on a new connection; returns whether they have changed data.
+    /// Sends commands on a new connection. Returns true if they changed data.
     fn send(&mut self, commands: Vec<Command>) -> bool {
         let (client, before) = (self.primary.connect(), self.primary.core.keyspace.stats.dirty);
         commands.iter().for_each(|command| self.primary.run(client, command));
@@ -128,7 +130,7 @@ impl Shard {
         self.primary.core.keyspace.stats.dirty != before
     }
 
-    /// Promote the replica and check all replies; returns how many the old primary had released.
+    /// Promotes the replica and checks all replies. Returns how many the old primary had released.
     fn fail_over(mut self, is_diagnostic: bool, comes_back: bool) -> usize {
         self.replica.core.become_primary();
         let requests = std::mem::take(&mut self.requests);
@@ -138,7 +140,7 @@ impl Shard {
         for (client, commands) in &released {
             let sent = self.primary.receive(*client);
             if sent.is_empty() {
-                // The command is blocked, or waits for Python.
+                // The command is blocked or is waiting for Python.
                 continue;
             }
             let oracle = self.replica.connect();
@@ -165,7 +167,8 @@ impl Shard {
         released.len()
     }
 
-    /// Let the old primary sync with the new one, take over again, and confirm offsets beyond all of its old history.
+    /// Makes the old primary sync from the new one, get promoted again, and confirm offsets beyond its old
+    /// history.
     fn return_as_primary(&mut self) {
         let (old, new) = (&mut self.primary, &mut self.replica);
         let (old_end, client) = (old.offset(), new.connect());
@@ -192,7 +195,8 @@ fn shown(commands: &[Command]) -> String {
     commands.iter().map(line).collect::<Vec<_>>().join("; ")
 }
 
-/// Seeded forms of a command, on keys of its type. MIGRATE only ever names `migration_port`.
+/// Generates deterministic invocations of a command on keys of its type. MIGRATE always targets
+/// `migration_port`.
 fn forms(spec: &'static CommandSpec, migration_port: u16) -> impl Iterator<Item = Command> {
     let prefix = format!("{} ", spec.name.replace('|', " ").to_ascii_uppercase());
     let examples = EXAMPLES.iter().filter(move |line| line.starts_with(&prefix)).map(|line| words(line));
@@ -222,7 +226,7 @@ fn forms(spec: &'static CommandSpec, migration_port: u16) -> impl Iterator<Item 
     }))
 }
 
-/// The command by itself, in a transaction, or called by a script.
+/// Wraps the command according to `how`: unchanged, in a transaction, or in a script.
 fn wrapped(command: Command, how: usize) -> Vec<Command> {
     match how % 3 {
         0 => vec![command],
@@ -266,7 +270,8 @@ fn no_command_reveals_an_unconfirmed_deletion() {
 fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
     const ATTEMPTS_MAX: usize = 400;
     let writes = || registry().all().filter(|spec| spec.flags.contains(Flags::WRITE));
-    // Without a reactor, MIGRATE never gets to its deletion. FUNCTION RESTORE needs a payload of this very build.
+    // Without a reactor, MIGRATE never reaches the point where it deletes the key. FUNCTION RESTORE needs a
+    // payload from this exact build.
     let mut ineffective: BTreeSet<&str> = writes().map(|spec| spec.name).collect();
     for (index, spec) in writes().enumerate().filter(|(_, spec)| spec.name != "migrate") {
         for (trial, port) in [Port::Cluster, Port::Plain].repeat(3).into_iter().enumerate() {

@@ -1,4 +1,4 @@
-//! What happens to connections: an engine served in this thread, with clients over real sockets.
+//! Connection lifecycle tests: an engine driven by the test thread, with clients on real sockets.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use pycluster_engine::engine::Engine;
 use pycluster_engine::server::Identity;
 
-/// No test waits for longer.
+/// Timeout for every wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 struct Node {
@@ -33,7 +33,7 @@ impl Node {
         self.engine.turn(0).unwrap();
     }
 
-    /// Serve until the client has received so many bytes, or the end of the connection; what it received.
+    /// Runs the engine until the client has received `count` bytes or is closed. Returns the received text.
     fn receive(&mut self, client: &mut TcpStream, count: usize) -> String {
         let start = Instant::now();
         let mut received = Vec::new();
@@ -53,7 +53,7 @@ impl Node {
         String::from_utf8(received).unwrap()
     }
 
-    /// Send lines and compare all that comes back, as far as the expected reply is long.
+    /// Sends `lines`, reads as many bytes as `reply` has, and compares them.
     fn expect(&mut self, client: &mut TcpStream, lines: &str, reply: &str) {
         client.write_all(lines.as_bytes()).unwrap();
         assert_eq!(self.receive(client, reply.len()), reply, "{lines:?}");
@@ -96,7 +96,7 @@ fn clients_that_hang_up_together_are_closed_between_the_requests_of_others() {
     drop(waiting);
     node.serve();
     assert!(node.clients() > 100, "{} are left after one turn", node.clients());
-    // Nobody takes it any more.
+    // No disconnected client may pop the element.
     node.expect(&mut other, "RPUSH k v\r\nLLEN k\r\n", ":1\r\n:1\r\n");
     while node.clients() > 1 {
         node.serve();
@@ -110,7 +110,8 @@ fn a_killed_client_runs_no_more_commands() {
     let (mut killer, mut victim) = (node.connect(), node.connect());
     node.expect(&mut killer, "PING\r\n", "+PONG\r\n");
     node.expect(&mut victim, "PING\r\n", "+PONG\r\n");
-    // Both are ready when the engine looks, the killer first: by now the kernel has nobody on its list of ready ones.
+    // Drain the kernel's ready list first, so that the next poll reports both clients in order, the killer
+    // first.
     node.serve();
     killer.write_all(b"CLIENT KILL ID 2\r\n").unwrap();
     victim.write_all(b"SET k v\r\n").unwrap();
@@ -122,7 +123,7 @@ fn a_killed_client_runs_no_more_commands() {
 fn others_are_served_between_a_clients_slow_commands() {
     let mut node = Node::new(&[]);
     let (mut busy, mut other) = (node.connect(), node.connect());
-    // Each command counts the bits of fifty megabytes.
+    // Each BITCOUNT scans 50 MB.
     node.expect(&mut busy, "SETBIT k 400000000 1\r\n", ":0\r\n");
     busy.write_all(&b"BITCOUNT k\r\n".repeat(8)).unwrap();
     other.write_all(b"PING\r\n").unwrap();
@@ -134,7 +135,7 @@ fn others_are_served_between_a_clients_slow_commands() {
 
 #[test]
 fn unpause_wakes_waiting_clients_at_once_and_in_their_order() {
-    // A tick a second: what wakes the client is not the timer.
+    // With one timer tick per second, a quick wakeup cannot come from the timer.
     let mut node = Node::new(&[("hz", "1")]);
     let (mut pauser, mut paused) = (node.connect(), node.connect());
     node.expect(&mut pauser, "CLIENT PAUSE 100000 WRITE\r\n", "+OK\r\n");
@@ -204,7 +205,7 @@ fn a_client_over_its_hard_limit_is_closed() {
     let start = Instant::now();
     while node.clients() == 2 {
         assert!(start.elapsed() < PATIENCE);
-        // It never reads, so in the end its socket is full in both directions.
+        // The client never reads, so its socket eventually fills in both directions.
         let _ = greedy.write(b"GET k\r\n");
         node.serve();
     }
@@ -222,7 +223,7 @@ fn the_password_is_asked_of_clients_that_come_while_it_is_set() {
 #[test]
 fn a_large_value_that_arrives_across_a_wait_keeps_its_byte_order() {
     let value: String = (0..8_000).map(|number| format!("{number:05}")).collect();
-    // The rest of the value arrives after each possible number of turns.
+    // Try every possible number of event-loop iterations before the rest of the value arrives.
     for turns in 1..5 {
         let mut node = Node::new(&[]);
         let (mut client, mut other) = (node.connect(), node.connect());

@@ -1,4 +1,4 @@
-//! A node whose keys are moved in memory between commands does the same as one whose keys stay where they are.
+//! Checks that a node that is defragmented between commands behaves like one that is not.
 
 use proptest::prelude::*;
 
@@ -21,10 +21,10 @@ use pycluster_engine::memory::Choice;
 
 const START_MS: i64 = 1_700_000_000_000;
 const COMMANDS_MAX: usize = 100;
-/// Members that make a collection too large for its key's entry.
+/// Enough members that a collection is not stored inline in its key's entry.
 const MEMBERS: usize = 700;
 
-/// Collections with parts of their own, under keys that the templates use.
+/// Returns commands that create separately allocated collections under the keys that the templates use.
 fn large_collections() -> Vec<Command> {
     let member = |index: usize| format!("member:{}", index * 7_919 % 1_000);
     let mut commands = Vec::new();
@@ -40,7 +40,7 @@ fn large_collections() -> Vec<Command> {
     commands
 }
 
-/// A command on keys.
+/// Generates a command that operates on keys.
 fn next_command(choices: &mut Choices<'_>, now_ms: i64) -> Command {
     if choices.below(3) == 0 {
         let command = choices.command();
@@ -52,7 +52,7 @@ fn next_command(choices: &mut Choices<'_>, now_ms: i64) -> Command {
     templates::command(choices, now_ms, START_MS)
 }
 
-/// Move all that can be moved.
+/// Relocates every allocation that can be moved.
 fn move_everything(peer: &mut Peer) {
     let keyspace = &mut peer.core.keyspace;
     keyspace.begin_defragmentation(Choice::All);
@@ -93,7 +93,7 @@ fn check(bytes: &[u8], every: usize) -> u64 {
 
 #[test]
 fn parts_of_large_collections_are_moved() {
-    // Records, nodes of lists and of the index, and arrays of tables.
+    // This covers records, list nodes, index nodes and table arrays.
     assert!(check(&[0; 40], 1) > 1_000);
 }
 

@@ -1,4 +1,4 @@
-//! A node that runs out of descriptors. Alone in its process: the limit is the process's.
+//! Tests a node that runs out of file descriptors. The limit is per process, so this test has its own binary.
 
 use std::io::Read;
 use std::net::TcpStream;
@@ -19,8 +19,8 @@ fn a_client_for_whom_there_is_no_descriptor_gets_an_error() {
         client.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         client
     };
-    // Descriptors get the lowest free numbers: three are left below the limit, for both ends of the first connection
-    // and for the client's end of the second one.
+    // The kernel assigns the lowest free descriptor numbers. Leave three below the limit: for both ends of
+    // the first connection and for the client end of the second.
     let free = [(); 3].map(|()| std::fs::File::open("/dev/null").unwrap());
     let highest = free.iter().map(AsRawFd::as_raw_fd).max().unwrap();
     drop(free);

@@ -1,4 +1,4 @@
-//! Slots that are sent to another node while clients change them arrive as they are here in the end.
+//! Checks that slots migrated under concurrent writes end up identical on the source and the target.
 
 use proptest::prelude::*;
 
@@ -31,12 +31,12 @@ use pycluster_engine::slot::{SLOT_COUNT, SlotIndex, SlotSet};
 const START_MS: i64 = 1_700_000_000_000;
 const COMMANDS_MAX: usize = 600;
 const STEPS_MS: &[i64] = &[0, 1, 30, 700, 2_500];
-/// What decides the slots: keys of a command share one.
+/// Hash tags that determine the slots. All keys of a command share one tag.
 const TAGS: &[&[u8]] = &[b"{a}", b"{b}", b"{c}"];
-/// Enough members for a value that is sent in parts.
+/// Enough members that a value is sent in several parts.
 const MANY: usize = 2_500;
 
-/// A member of a cluster, with the one database that it has.
+/// Creates a cluster node, which has a single database.
 fn member(unix_ms: i64, seed: u64) -> Peer {
     let mut peer = Peer::at(unix_ms, seed);
     peer.core.keyspace = Keyspace::new([seed, 2, 3, 4], 1);
@@ -44,7 +44,7 @@ fn member(unix_ms: i64, seed: u64) -> Peer {
     peer
 }
 
-/// Have all slots be those of node `owner`, of two; node 0 is sending them to node 1 while they are its own.
+/// Assigns all slots to node `owner` of two. While node 0 owns them, node 1 is importing them.
 fn set_owner(peer: &mut Peer, index: usize, owner: u16) {
     let owners = owner.to_le_bytes().repeat(usize::from(SLOT_COUNT));
     let endpoints = vec![("here".to_owned(), 1), ("there".to_owned(), 2)];
@@ -53,7 +53,7 @@ fn set_owner(peer: &mut Peer, index: usize, owner: u16) {
     peer.core.take_topology(topology.with_imports(importing));
 }
 
-/// A command whose keys are in one slot.
+/// Generates a command whose keys are all in one slot.
 fn next_command(choices: &mut Choices<'_>, now_ms: i64) -> Command {
     let mut command = match choices.below(40) {
         0 => {
@@ -79,7 +79,7 @@ fn next_command(choices: &mut Choices<'_>, now_ms: i64) -> Command {
     command
 }
 
-/// Run on the target what the source has written; the commands, for a failure's message.
+/// Applies the source's export stream to the target. Returns the commands, for failure messages.
 fn transfer(source: &mut Peer, target: &mut Peer) -> Vec<String> {
     let Core { keyspace, server, .. } = &mut source.core;
     server.settle(keyspace);
@@ -87,9 +87,9 @@ fn transfer(source: &mut Peer, target: &mut Peer) -> Vec<String> {
     target.run_replicated(&pieces.iter().map(AsRef::as_ref).collect::<Vec<&[u8]>>().concat())
 }
 
-/// Acknowledge entries of streams that were deleted: no command makes a consumer wait for those.
+/// Acknowledges pending stream entries that were deleted, because no command can recreate them as pending.
 fn acknowledge_deleted(peer: &mut Peer) {
-    // Within a transaction they would only be queued.
+    // Inside a transaction, the XACK commands would only be queued.
     peer.run(&[b"DISCARD".to_vec()]);
     let (mut commands, mut cursor): (Vec<Command>, _) = (Vec::new(), 0);
     loop {
@@ -160,7 +160,7 @@ fn check(bytes: &[u8], hours_apart: i64) {
 }
 
 proptest! {
-    // A case takes as long as ten of others, as its large values do.
+    // Large values make each case about ten times as slow as in other tests.
     #![proptest_config(ProptestConfig {
         cases: ProptestConfig::default().cases.div_ceil(10),
         max_shrink_iters: 1_000,

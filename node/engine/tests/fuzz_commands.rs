@@ -1,4 +1,4 @@
-//! Every command of the table with any arguments, on a whole engine.
+//! Runs every command in the command table with arbitrary arguments against a complete engine.
 
 use std::cell::RefCell;
 
@@ -22,13 +22,13 @@ proptest! {
         resp3: bool,
         cluster in prop::bool::weighted(0.2),
     ) {
-        // A node is started once, not for each case: what one case leaves behind, the next one meets.
+        // The node is reused across cases, so state left over from one case affects the next.
         thread_local! {
             static NODES: RefCell<[Option<Node>; 2]> = const { RefCell::new([None, None]) };
         }
         NODES.with_borrow_mut(|nodes| {
             let place = &mut nodes[usize::from(cluster)];
-            // One that panicked is not used again, so that the shrunk case stands for itself.
+            // A node that panicked is not reused, so that the shrunk case reproduces on its own.
             let mut node = place.take().unwrap_or_else(|| Node::start(cluster));
             node.check(&commands_of(&mut Choices::new(&bytes)), resp3);
             *place = Some(node);
@@ -36,7 +36,7 @@ proptest! {
     }
 }
 
-/// Words of memcached's protocol, of which lines are made that mean something.
+/// Tokens of the memcached text protocol, which often combine into valid commands.
 const WORDS: &[&str] = &[
     "get",
     "gets",
@@ -97,7 +97,7 @@ proptest! {
     }
 }
 
-/// A request of memcached's binary protocol. Most have the extras, key and value that their opcode takes.
+/// Generates a memcached binary request. Most have the extras, key and value that their opcode requires.
 fn binary_request() -> impl Strategy<Value = Vec<u8>> {
     let extras = prop::collection::vec(prop::sample::select(&[0u8, 0, 0, 1, 0xff][..]), 20);
     let key = prop::sample::select(&["k", "l", "items", "PLAIN"][..]);

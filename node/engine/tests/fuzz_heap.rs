@@ -1,4 +1,4 @@
-//! Nothing that commands allocate on the heap stays there.
+//! Checks that commands do not leak heap memory.
 
 use pycluster_engine::memory::heap_bytes;
 
@@ -12,18 +12,18 @@ mod replies;
 use commands::Choices;
 use node::{Node, commands_of};
 
-/// Rounds after which all bounded lists, statistics and the backlog are as long as they get.
+/// Warm-up rounds, after which all bounded lists, statistics and the backlog have reached their maximum size.
 const ROUNDS_TO_SETTLE: usize = 900;
 const ROUNDS: usize = 900;
-/// The lowest of several readings counts: what a client has just sent or was sent may be large.
+/// The lowest of several readings is used, because a large recent request or reply can inflate one.
 const READINGS: usize = 3;
 const ROUNDS_PER_READING: usize = 100;
 const BYTES_PER_ROUND: usize = 200;
-/// Buffers that are kept for the next use, large or small as it happens, and the blocks of the backlog: less than a
-/// pointer lost by every command.
+/// Tolerance for reusable buffers, whose sizes vary, and for backlog blocks. It is less than a leak of one
+/// pointer per command.
 const SLACK_BYTES: u64 = 256 << 10;
 
-// The only test of its file: others would allocate at the same time.
+// This must be the only test in this file, because concurrent tests would also allocate.
 #[test]
 fn the_heap_does_not_grow_however_many_commands_run() {
     let mut node = Node::start(false);

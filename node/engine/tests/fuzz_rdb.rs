@@ -1,4 +1,4 @@
-//! RDB images, well-formed and not, in pieces of any size.
+//! Loads valid and corrupt RDB snapshots in chunks of arbitrary size.
 
 use proptest::prelude::*;
 
@@ -13,7 +13,7 @@ use pycluster_engine::rdb::read::Reason;
 use rdb_image::{later_redis, redis, valkey};
 use rdb_packed::{Blocks, packed};
 
-/// A change to an image.
+/// A corruption applied to a snapshot.
 #[derive(Clone, Debug)]
 enum Mutation {
     Set(u8),

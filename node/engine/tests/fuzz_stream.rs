@@ -1,4 +1,4 @@
-//! Streams of requests, well-formed and not, in pieces of any size.
+//! Parses valid and malformed request streams in chunks of arbitrary size.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 #[path = "fuzz/stream.rs"]
 mod stream;
 
-/// Bytes that show themselves with their runs cut short.
+/// Bytes whose `Debug` output abbreviates long runs.
 #[derive(Clone)]
 struct Fragment(Vec<u8>);
 
@@ -25,7 +25,7 @@ impl fmt::Debug for Fragment {
     }
 }
 
-/// Pieces of requests: put together at random they are mostly nearly right.
+/// Generates request fragments that, when concatenated at random, are mostly almost valid.
 fn fragment() -> impl Strategy<Value = Fragment> {
     let count = prop_oneof![
         4 => (0i64..4).prop_map(|count| count.to_string()),

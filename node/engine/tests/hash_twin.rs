@@ -1,4 +1,4 @@
-//! Hashes in a keyspace against a plain map with deadlines, through every form a hash can have.
+//! Model-based tests of hashes in every encoding, against a map with expiry times.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +49,7 @@ fn name_of(field: u8) -> Vec<u8> {
     format!("field:{field}:{}", "x".repeat(usize::from(field % 5) * 10)).into_bytes()
 }
 
-/// The twin's field, unless its time is over.
+/// Returns the field from the model, unless it has expired.
 fn live(twin: &Twin, name: &[u8], now_ms: i64) -> Option<(Vec<u8>, Option<i64>)> {
     twin.get(name).filter(|(_, expiry_ms)| expiry_ms.is_none_or(|expiry_ms| expiry_ms > now_ms)).cloned()
 }
@@ -244,7 +244,8 @@ proptest! {
     }
 }
 
-/// What issue 3 asks of a hash: at most 60 bytes beyond its key, names and values.
+/// The target from issue 3: at most 60 bytes of overhead per hash, in addition to its key, field names and
+/// values.
 #[test]
 fn a_hash_of_ten_fields_takes_less_than_sixty_bytes_beside_its_own() {
     let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);

@@ -1,4 +1,4 @@
-//! The keyspace against a plain map with deadlines: whatever is done to both, both hold the same.
+//! Model-based test of the keyspace against a map with expiry times.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ fn operations() -> impl Strategy<Value = Operation> {
     ]
 }
 
-/// Keys of all lengths that matter, and several in one slot.
+/// Returns keys of all relevant lengths, several of which share a slot.
 fn key_bytes(key: u8) -> Vec<u8> {
     match key {
         0 => Vec::new(),
@@ -88,7 +88,7 @@ fn apply(keys: &mut Keys<'_>, twin: &mut Twin, operation: &Operation) {
             };
             let was_new = keys.set(&keys.key(&bytes), NewValue::Bytes(value), new_expiry);
             let twin_new = twin.insert(bytes, (value.clone(), expires)).is_none();
-            // A plain SET may overwrite a key that has expired and was not removed yet.
+            // A plain SET may overwrite a key that has expired but has not been removed yet.
             assert!(was_new == twin_new || (twin_new && !keep));
         }
         Operation::SetLarge { key, bytes } => {

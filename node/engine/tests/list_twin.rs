@@ -1,4 +1,4 @@
-//! Lists against a plain vector: whatever is done to both, both hold the same.
+//! Model-based tests of lists against a vector.
 
 use proptest::prelude::*;
 use pycluster_engine::collections::list::{End, Fill, List};
@@ -161,7 +161,7 @@ fn a_long_list_is_found_into_and_cut_anywhere() {
     assert_eq!((at(&list, 1_000), at(&list, 1_001)), ("element 1000".to_owned(), "element 31001".to_owned()));
     assert!(!taken.free_step(&mut slabs, 1_000));
     while !taken.free_step(&mut slabs, 1_000) {}
-    // Every element has a split before it: the chunks of the directory divide again and again.
+    // Insert before each element, so that nodes split and the directory's chunks split repeatedly.
     for number in 0..2_000 {
         list.insert(&mut slabs, number * 2 + 1, End::Left, b"new");
     }

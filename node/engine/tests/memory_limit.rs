@@ -1,4 +1,5 @@
-//! The memory limit under every policy. In a process of its own, because memory is counted for the whole process.
+//! Tests `maxmemory` under every eviction policy. Memory is counted per process, so these tests have their
+//! own binary.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -12,11 +13,11 @@ use pycluster_engine::rdb::{Encoder, Format};
 use pycluster_engine::resp::{Arg, Args, Protocol, Reply};
 use pycluster_engine::server::{Identity, Pace};
 
-/// Tests of this file take turns: what one allocates counts for the other.
+/// Serializes the tests in this file, because their allocations share one counter.
 static TURN: Mutex<()> = Mutex::new(());
 
 const VALUE_BYTES: usize = 200;
-/// What a key with such a value takes, a little more than that.
+/// Slightly more than the memory used by one key with a value of that size.
 const KEY_BYTES: u64 = 256;
 const OUT_OF_MEMORY: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
 
@@ -36,7 +37,8 @@ impl Node {
         let now = Now::read();
         let session = Session::new(1, key, -1, String::new(), String::new(), now);
         let mut node = Self { engine, session, now, _turn: turn };
-        // The tables of the first database, those of deadlines too, and the statistics of the commands used here.
+        // Preallocate the first database's key and expiry tables, and the statistics of the commands used
+        // here.
         for words in [
             "SET first 1 EX 100",
             "GET first",
@@ -67,7 +69,7 @@ impl Node {
         self.engine.core_mut().keyspace.used_bytes()
     }
 
-    /// Allow so many keys of the usual size beyond what is in use.
+    /// Sets `maxmemory` to the current usage plus space for `keys` keys, and returns the limit.
     fn limit(&mut self, policy: Policy, keys: u64) -> u64 {
         let limit = self.used_bytes() + keys * KEY_BYTES;
         assert_eq!(self.run(&format!("CONFIG SET maxmemory {limit} maxmemory-policy {policy}")), "+OK\r\n");
@@ -75,7 +77,7 @@ impl Node {
     }
 
     fn set(&mut self, key: &str, options: &str) -> String {
-        // Each batch is another one, at another time.
+        // Advance the clock, so that each SET is a separate batch.
         self.now.monotonic_us += 1;
         self.run(&format!("SET {key} {}{options}", "v".repeat(VALUE_BYTES)))
     }
@@ -105,12 +107,13 @@ fn what_an_image_holds_is_no_reason_to_evict() {
         node.set(&format!("key:{index}"), "");
     }
     let keyspace = &mut node.engine.core_mut().keyspace;
-    // Nothing of it leaves: whatever is evicted is written first, and frees nothing at first.
+    // The snapshot's output is never drained. Evicted keys are written to it first, so evicting them frees
+    // nothing at first.
     keyspace.begin_image(Encoder::new(Format::Redis10), Policy::AllKeysLru);
     let limit = node.used_bytes() - 1_000 * KEY_BYTES;
     node.run(&format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"));
     while node.engine.core_mut().tick() == Pace::Busy {}
-    // The room that the output has beyond what is in it counts as well.
+    // The unused capacity of the output buffer counts towards the limit too.
     assert!((800..3_000).contains(&node.evicted()), "{} evicted", node.evicted());
     assert_eq!(node.run("FLUSHDB"), "+OK\r\n");
     for index in 0..2_000 {
@@ -129,7 +132,8 @@ fn every_evicting_policy_keeps_the_limit_and_evicts_no_more_than_it_has_to() {
         let steps_bytes = if remembers { 8 * 2_000 } else { 0 };
         for index in 0..6_000 {
             assert_eq!(node.set(&format!("key:{index}"), " EX 1000"), "+OK\r\n");
-            // A key is evicted before the next is added; what some policies remember of keys grows in steps.
+            // A key is evicted before the next one is added. The per-key metadata of some policies grows in
+            // steps.
             assert!(node.used_bytes() <= limit + 2 * KEY_BYTES + steps_bytes, "{policy}");
         }
         assert!(node.used_bytes() > limit - 100 * KEY_BYTES, "{policy}");
@@ -231,7 +235,7 @@ fn new_policies_keep_what_is_used_beside_keys_that_are_asked_for_once() {
     for policy in [Policy::AllKeysS3Fifo, Policy::AllKeysWTinyLfu] {
         let mut node = Node::new();
         node.limit(policy, 1_000);
-        // A key is asked for again before as many others have come as there is room for.
+        // Each hot key is read again before the intervening keys could fill the cache.
         for round in 0..20 {
             for index in 0..300 {
                 if !node.run(&format!("GET key:{index}")).starts_with("$2") {
@@ -253,7 +257,7 @@ fn the_policy_changes_while_the_cache_is_full() {
     for (from, policy) in Policy::ALL.into_iter().flat_map(|from| Policy::ALL.map(|to| (from, to))) {
         for policy in [from, policy].into_iter().filter(|policy| *policy != Policy::NoEviction) {
             node.run(&format!("CONFIG SET maxmemory-policy {policy}"));
-            // A clock that jumps by a day changes nothing but ages.
+            // A clock jump of one day must affect only the ages of keys.
             node.wait_s(86_400);
             for _ in 0..50 {
                 assert_eq!(node.set(&format!("key:{stored}"), " EX 100000000"), "+OK\r\n", "{policy}");
@@ -310,7 +314,7 @@ fn a_limit_far_below_what_is_in_use_is_reached_in_slices() {
         node.set(&format!("key:{index}"), "");
     }
     let before = node.used_bytes();
-    // No more time than for a look at the clock, which comes every sixteen keys.
+    // With no time budget, eviction stops at the first clock check, which occurs every 16 keys.
     node.run("CONFIG SET maxmemory-eviction-tenacity 0");
     let limit = before - 15_000 * KEY_BYTES;
     node.run(&format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"));

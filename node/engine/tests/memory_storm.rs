@@ -1,5 +1,6 @@
-//! Storms of writes from many clients into a full cache: the limit holds, with what the clients have sent, and no write is
-//! refused. In a process of its own, because memory is counted for the whole process.
+//! Write bursts from many clients into a full cache. The memory limit must hold, including client input
+//! buffers, and no write may be rejected. Memory is counted per process, so these tests have their own
+//! binary.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -9,26 +10,26 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use pycluster_engine::engine::Engine;
 use pycluster_engine::server::Identity;
 
-/// Tests of this file take turns: what one allocates counts for the other.
+/// Serializes the tests in this file, because their allocations share one counter.
 static TURN: Mutex<()> = Mutex::new(());
 const MIB: usize = 1 << 20;
-/// What small keys may take.
+/// Memory budget for the small keys that fill the cache.
 const CACHE_BYTES: u64 = 96 << 20;
-/// The part of the limit that may be in use above it at any moment.
+/// Maximum allowed overshoot at any moment, as a fraction of the limit.
 const OVER_MAX: f64 = 0.01;
 
-/// What clients send: one for all, as their memory counts here too.
+/// The payload of all clients. It is shared, because the test's own memory counts towards the limit too.
 static VALUE: [u8; MIB] = [b'v'; MIB];
 
-/// A client that sets keys to values of one size, one after the other, as fast as they are taken.
+/// A client that pipelines SET commands with fixed-size values as fast as the server accepts them.
 struct Writer {
     socket: TcpStream,
     name: String,
     size: usize,
     left: usize,
-    /// The command up to the value.
+    /// The encoded command, up to the start of the value.
     head: Vec<u8>,
-    /// Bytes of the present command that are sent.
+    /// Bytes of the current command sent so far.
     sent: usize,
     replies: Vec<u8>,
 }
@@ -41,7 +42,7 @@ impl Writer {
         self.sent = 0;
     }
 
-    /// Send and receive what goes without waiting.
+    /// Sends and receives as much as possible without blocking.
     fn step(&mut self) {
         while self.left > 0 {
             let behind = self.sent.saturating_sub(self.head.len());
@@ -68,7 +69,7 @@ impl Writer {
     }
 }
 
-/// Where servers save.
+/// Returns the directory in which the servers save snapshots.
 fn folder() -> PathBuf {
     let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("memory-storm");
     std::fs::create_dir_all(&folder).unwrap();
@@ -108,7 +109,7 @@ impl Server {
         self.set("maxmemory", &bytes.to_string());
     }
 
-    /// Have so many clients write so many values each.
+    /// Makes `clients` concurrent clients write `count` values of `size` bytes each.
     fn storm(&mut self, clients: usize, count: usize, size: usize) {
         let mut writers: Vec<Writer> = (0..clients).map(|index| self.writer(index, count, size)).collect();
         while writers.iter().any(|writer| writer.replies.len() < count * "+OK\r\n".len()) {
@@ -138,7 +139,7 @@ impl Server {
         self.engine.core_mut().keyspace.stats.evicted
     }
 
-    /// The part of the limit that was in use above it at the worst moment.
+    /// Returns the peak overshoot as a fraction of the limit.
     fn over(&mut self) -> f64 {
         let server = &self.engine.core_mut().server;
         server.stats.memory_peak_bytes as f64 / server.config.maxmemory as f64 - 1.0
@@ -172,14 +173,14 @@ fn a_limit_that_is_lowered_is_reached_while_clients_write() {
         server.storm(10, 5, 2_000);
         longest_us = longest_us.max(begun.elapsed().as_micros());
     }
-    // Far less than it takes to evict all that is too much, also where others use the processor.
+    // Much less than evicting the entire excess at once would take, even on a loaded machine.
     assert!(longest_us < 5_000_000, "{longest_us} us");
     server.engine.core_mut().server.stats.memory_peak_bytes = 0;
     server.storm(10, 80, 100_000);
     assert!(server.over() <= OVER_MAX, "{}", server.over());
 }
 
-/// A client that sends whole requests, and waits for their replies.
+/// A client that sends complete requests and waits for their replies.
 struct Client(TcpStream);
 
 impl Client {
@@ -189,7 +190,7 @@ impl Client {
         Self(socket)
     }
 
-    /// Send requests, whose words are texts or so many bytes, and a PING behind them; the replies up to its own.
+    /// Sends the requests followed by a PING, and returns the replies that precede the PONG.
     fn ask(&mut self, server: &mut Server, requests: &[&[Word<'_>]]) -> String {
         for request in requests {
             self.send(server, &format!("*{}\r\n", request.len()), 0);
@@ -214,7 +215,7 @@ impl Client {
         String::from_utf8(replies).unwrap().replace("+PONG\r\n", "")
     }
 
-    /// Send a line, and so many bytes of a value behind it.
+    /// Sends `line`, followed by `size` bytes of filler.
     fn send(&mut self, server: &mut Server, line: &str, size: usize) {
         let mut sent = 0;
         while sent < line.len() + size {
@@ -239,7 +240,7 @@ use Word::{Bytes, Text};
 
 const OUT_OF_MEMORY: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
 
-/// An MSET of so many values of ten thousand bytes.
+/// Builds an MSET with `count` values of 10,000 bytes.
 fn mset(count: usize) -> Vec<Word<'static>> {
     let pair = [Text("k"), Bytes(10_000)];
     std::iter::once(Text("MSET")).chain(std::iter::repeat_n(pair, count).flatten()).collect()
@@ -248,11 +249,11 @@ fn mset(count: usize) -> Vec<Word<'static>> {
 #[test]
 fn what_fits_only_if_most_others_go_is_refused_and_evicts_nothing() {
     let mut server = Server::new("allkeys-lru");
-    // It counts as well, so it has to be there before.
+    // This request counts as used memory too, so allocate it before setting the limit.
     let pairs = mset(server.used_bytes() as usize * 6 / 100_000);
     let limit = server.used_bytes() / 100 * 101;
     server.limit(limit);
-    // A request may have half of the limit evicted for it.
+    // A single request may evict at most half of the limit.
     let [too_much, some] = [6, 3].map(|tenths| limit as usize / 10 * tenths);
     let (byte, bit) = (too_much.to_string(), (8 * too_much).to_string());
     let script = format!("return redis.call('SET', 'k', string.rep('x', {too_much}))");
@@ -269,14 +270,14 @@ fn what_fits_only_if_most_others_go_is_refused_and_evicts_nothing() {
         assert_eq!(client.ask(&mut server, &[request]), OUT_OF_MEMORY);
         assert_eq!(server.evicted(), before);
     }
-    // Of these, some values are taken in before the one that is too much is announced.
+    // In these requests, some values are received before the length of the excessive value is known.
     let keys = server.engine.core_mut().keyspace.total_len();
     let two = [Text("MSET"), Text("a"), Bytes(some), Text("b"), Bytes(some), Text("c"), Text("d")];
     for request in [&two[..], &pairs] {
         assert_eq!(client.ask(&mut server, &[request]), OUT_OF_MEMORY);
     }
     assert!(server.evicted() - before < keys * 2 / 3, "{} of {keys}", server.evicted() - before);
-    // Long values grow by a megabyte at a time, which is a hundredth of this limit.
+    // Large values grow by 1 MB at a time, which is 1% of this limit.
     assert!(server.over() <= 2.0 * OVER_MAX, "{}", server.over());
     let reply = client.ask(&mut server, &[&[Text("EVAL"), Text(&script), Text("0")]]);
     assert!(reply.starts_with("-OOM command not allowed"), "{reply}");
@@ -316,7 +317,7 @@ fn what_a_transaction_makes_from_little_is_summed_up() {
 fn what_would_not_fit_beside_protected_keys_evicts_nothing() {
     let mut server = Server::new("allkeys-lru");
     let mut client = Client::new(&server);
-    // All but those of one of the twenty clients that have filled it.
+    // Protect the keys of all but one of the 20 clients that filled the cache.
     server.set("eviction-protect", "2000:[1-9]*");
     let limit = server.used_bytes() / 100 * 101;
     server.limit(limit);

@@ -1,4 +1,5 @@
-//! The plain port between two nodes that hold its socket: who is accepted by whom, and how clients leave.
+//! Tests a plain port whose listening socket is shared by two nodes: which node accepts clients, and how they
+//! are drained.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -9,7 +10,7 @@ use pycluster_engine::clients::relay_token;
 use pycluster_engine::engine::Engine;
 use pycluster_engine::server::Identity;
 
-/// No test waits for longer.
+/// Timeout for every wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 struct Port {
@@ -37,7 +38,7 @@ impl Port {
         client
     }
 
-    /// Serve until the client has received this.
+    /// Runs both nodes until the client has received `reply`.
     fn expect(&mut self, client: &mut TcpStream, reply: &str) {
         let (start, mut received) = (Instant::now(), vec![0; reply.len()]);
         let mut count = 0;
@@ -60,7 +61,7 @@ impl Port {
     }
 }
 
-/// The connection has ended, in order and behind all that was sent.
+/// Returns true if the connection was closed cleanly and no unread data remains.
 fn has_ended(client: &mut TcpStream) -> bool {
     matches!(client.read(&mut [0]), Ok(0))
 }
@@ -87,14 +88,14 @@ fn an_owner_that_leaves_answers_all_that_it_has_received() {
         port.expect(client, "+PONG\r\n");
     }
     port.nodes[0].take_leave().unwrap();
-    // As if its time was over, and then what stands behind it.
+    // The blocking command returns as if it had timed out, and the commands pipelined after it still run.
     port.expect(&mut waiting, "*-1\r\n$1\r\na\r\n");
     assert!(has_ended(&mut waiting));
-    // Who sends one command after the other goes behind a reply.
+    // A client that sends one command at a time is closed after its next reply.
     busy.write_all(b"SET k v\r\n").unwrap();
     port.expect(&mut busy, "+OK\r\n");
     assert!(has_ended(&mut busy));
-    // The next owner has the port, while this one still has a client.
+    // The new primary opens the port while the old primary still has a client.
     port.nodes[1].open_plain_port().unwrap();
     let mut next = port.connect("DBSIZE\r\n");
     port.expect(&mut next, ":0\r\n");
@@ -113,7 +114,7 @@ fn an_owner_answers_what_stands_behind_a_long_pipeline_before_it_parts() {
     let mut client = port.connect("PING\r\n");
     port.expect(&mut client, "+PONG\r\n");
     port.nodes[0].take_leave().unwrap();
-    // More than one turn's share of the time.
+    // This pipeline exceeds a client's time slice in one event-loop iteration.
     client.write_all(format!("{}BLPOP none 0\r\n", "GET k\r\n".repeat(GETS)).as_bytes()).unwrap();
     port.nodes[0].part_with_idle().unwrap();
     port.expect(&mut client, &format!("{}*-1\r\n", "$-1\r\n".repeat(GETS)));

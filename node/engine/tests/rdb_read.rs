@@ -1,4 +1,4 @@
-//! What becomes of RDB images: values, encodings, and the words for what is wrong with them.
+//! Tests of RDB loading: values, encodings and error messages.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -26,7 +26,7 @@ fn engine() -> Engine {
     Engine::new::<&str>(identity, []).unwrap()
 }
 
-/// The replies to inline commands, line by line.
+/// Sends inline commands and returns the reply lines, without bulk length headers.
 fn ask(engine: &mut Engine, commands: &[&str]) -> Vec<String> {
     let port = engine.listen("127.0.0.1", 0).unwrap();
     let mut client = TcpStream::connect(("127.0.0.1", port)).unwrap();
@@ -55,7 +55,7 @@ fn load(engine: &mut Engine, image: &[u8]) {
     result.unwrap();
 }
 
-/// What is wrong with an image.
+/// Returns the error message from loading a snapshot.
 fn error_of(image: &[u8]) -> String {
     let mut keyspace = Keyspace::new([1, 2, 3, 4], 2);
     let (_, result) = rdb::load(image, &[usize::MAX], &mut keyspace);
@@ -67,7 +67,7 @@ fn values_of_every_age_are_what_they_were() {
     let begun = Instant::now();
     let mut engine = engine();
     load(&mut engine, &redis().end());
-    // The engine's clock goes on meanwhile, in whole seconds.
+    // The engine's clock keeps running during the test, at a resolution of one second.
     let idle = ask(&mut engine, &["OBJECT IDLETIME \"later in seconds\""]);
     let idle_s: u64 = idle[0][1..].parse().unwrap();
     assert!((100..=101 + begun.elapsed().as_secs()).contains(&idle_s), "{idle_s}");
@@ -117,7 +117,7 @@ fn values_of_later_servers_are_read_as_far_as_there_are_such_types() {
         ("HGETALL \"hash of a listpack\"", "*4 a 1 name two"),
         ("HGETALL \"hash of values\"", "*4 a 1 name two"),
         ("XLEN stream", ":2"),
-        // The entry that was given back has no consumer, as in Redis, and may be claimed.
+        // As in Redis, the released entry has no consumer and can be claimed.
         ("XPENDING stream group", "*4 :2 5-1 7-2 *1 *2 consumer 1"),
         ("XCLAIM stream group other 0 7-2 JUSTID", "*1 7-2"),
     ] {
@@ -150,13 +150,13 @@ fn payloads_of_later_servers_are_restored() {
         plain(start(opcode::TYPE_REDIS_HASH_TEMPLATE)).text("1").text("two"),
         meta.op(opcode::TYPE_HASH).length(2).text("a").text("1").text("name").text("two"),
     ] {
-        // Redis 8.10 leaves the checksum out where it replicates a hash.
+        // Redis 8.10 omits the checksum when it replicates a hash.
         let payload = payload.raw(&[15, 0]).raw(&[0; 8]).0;
         let text: String = payload.iter().map(|byte| format!("\\x{byte:02x}")).collect();
         let replies = ask(&mut engine(), &[&format!("RESTORE key 0 \"{text}\""), "HGETALL key"]);
         assert_eq!(replies[..6], ["+OK", "*4", "a", "1", "name", "two"]);
     }
-    // A template of an image is not there.
+    // This payload refers to a hash template from a snapshot, which RESTORE does not have.
     let payload = r"\x20\x05\xc0\x01\xc0\x02\x0f\x00\x00\x00\x00\x00\x00\x00\x00\x00";
     let replies = ask(&mut engine(), &[&format!("RESTORE key 0 \"{payload}\"")]);
     assert_eq!(replies[0], "-ERR Bad data format");
@@ -179,7 +179,7 @@ fn a_packed_image_is_the_image_that_is_in_it() {
             assert!(report(&packed[..length]).damage.is_some(), "cut at {length}");
             let mut wrong = packed.clone();
             wrong[length] ^= 1;
-            // Within a run of equal bytes, what is copied may come from another place all the same.
+            // Within a run of identical bytes, a changed LZ4 match offset can produce the same output.
             let found = report(&wrong);
             let is_the_same = found.has_checksum && found.counts == report(&image).counts;
             assert!(found.damage.is_some() || is_the_same, "changed at {length}");
@@ -315,7 +315,7 @@ fn clients_get_loading_errors_until_a_file_is_loaded_and_a_damaged_one_is_an_err
     std::fs::write(&path, &image).unwrap();
     let mut node = engine();
     node.load_rdb(&path).unwrap();
-    // The timer has not fired yet: nothing is loaded.
+    // The timer has not fired yet, so nothing is loaded.
     let port = node.listen("127.0.0.1", 0).unwrap();
     let mut client = TcpStream::connect(("127.0.0.1", port)).unwrap();
     client.write_all(b"GET text\r\nINFO persistence\r\n").unwrap();

@@ -1,4 +1,4 @@
-//! The record table against a plain map: whatever is done to both, both hold the same.
+//! Model-based tests of the record table against a map.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -127,7 +127,8 @@ proptest! {
         for (name, (value, expiry_ms)) in &twin {
             prop_assert_eq!(table.find(name), Some(Field { name, value, expiry_ms: *expiry_ms }));
         }
-        // Segments of over 256 cells do not lie in slabs, and are counted with the rest of the table.
+        // Segments with more than 256 cells are allocated outside the slabs, but count towards the table's
+        // memory.
         prop_assert!(table.memory_bytes() as u64 >= slabs.allocated_bytes());
         prop_assert!(table.free_step(&mut slabs, usize::MAX));
         prop_assert_eq!(table.memory_bytes(), size_of_val(&table));
@@ -169,7 +170,7 @@ proptest! {
     }
 }
 
-/// What issue 3 asks of a set: at most 20 bytes a member beyond its own.
+/// The target from issue 3: at most 20 bytes of overhead per set member.
 #[test]
 fn a_million_members_take_less_than_twenty_bytes_each_beside_their_own() {
     let mut slabs = SlabAllocator::new();

@@ -1,4 +1,5 @@
-//! A replica ends with the same data as its primary, though its clock and its random numbers are others.
+//! Checks that a replica converges to its primary's data, despite a different clock and different random
+//! numbers.
 
 use proptest::prelude::*;
 
@@ -21,12 +22,12 @@ use pycluster_engine::commands::registry;
 
 const START_MS: i64 = 1_700_000_000_000;
 const COMMANDS_MAX: usize = 400;
-/// Milliseconds that pass between commands: expiries of a few seconds come due in the course of a case.
+/// Milliseconds between commands, chosen so that TTLs of a few seconds expire during a case.
 const STEPS_MS: &[i64] = &[0, 1, 30, 700, 2_500];
-/// Commands on no keys that change data or decide how the others are replicated.
+/// Keyless commands that change data or affect how other commands are replicated.
 const ON_NO_KEYS: &[&str] = &["discard", "exec", "flushall", "flushdb", "multi", "select", "swapdb"];
 
-/// The next command that may have something to replicate.
+/// Generates the next command that may replicate something.
 fn next_command(choices: &mut Choices<'_>, now_ms: i64) -> Option<Command> {
     while choices.any_left() {
         if choices.below(4) > 0 {
@@ -35,7 +36,7 @@ fn next_command(choices: &mut Choices<'_>, now_ms: i64) -> Option<Command> {
         let command = choices.command();
         let name = String::from_utf8_lossy(&command[0]).to_ascii_lowercase();
         let entry = registry().find(name.as_bytes());
-        // What removes everything is to be rare: one in eight of those.
+        // Flushes should be rare, so keep only one in eight.
         let empties = name.starts_with("flush") && choices.below(8) > 0;
         let is_on_keys = entry.is_some_and(|entry| {
             let mut rows = registry().subcommands(entry).iter().chain([&entry]);
@@ -49,7 +50,8 @@ fn next_command(choices: &mut Choices<'_>, now_ms: i64) -> Option<Command> {
     None
 }
 
-/// The command with other keys, so that mostly it finds what it can work with: each type has its own.
+/// Renames the command's keys to a separate set per data type, so that it usually finds a value of the right
+/// type.
 fn with_keys_of(group: Group, mut command: Command, choices: &mut Choices<'_>) -> Command {
     let groups = [
         Group::String,

@@ -1,4 +1,5 @@
-//! In which words commands are replicated: those that Valkey 9.1 sends to its replicas, where nothing else is said.
+//! Checks how commands are rewritten for replication. Unless noted, the result matches what Valkey 9.1 sends
+//! to its replicas.
 
 #[path = "replication/peer.rs"]
 #[allow(dead_code)]
@@ -8,7 +9,7 @@ use peer::Peer;
 
 const START_MS: i64 = 1_700_000_000_000;
 
-/// Run commands, and compare what is replicated of each. `@100` stands for the time 100 milliseconds after the start.
+/// Runs each command and asserts what it replicates. `@100` stands for the timestamp 100 ms after the start.
 fn expect_replicated(conversation: &[(&str, &str)]) {
     let mut node = Peer::at(START_MS, 1).be_followed();
     node.run(&words("SET first 1"));
@@ -29,7 +30,7 @@ fn words(line: &str) -> Vec<Vec<u8>> {
     line.split(' ').map(|word| if word == "''" { Vec::new() } else { word.as_bytes().to_vec() }).collect()
 }
 
-/// `@100` as a time, also with a sign of punctuation behind it.
+/// Expands `@100` to a timestamp, keeping any suffix after the digits.
 fn with_time(word: &str) -> String {
     let Some(rest) = word.strip_prefix('@') else { return word.to_owned() };
     let end = rest.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(rest.len());
@@ -49,7 +50,7 @@ fn times_are_replicated_as_they_are_on_the_clock() {
         ("SET k v GET EX 5", "SET k v PXAT @5000"),
         ("SET k v XX KEEPTTL", "SET k v XX KEEPTTL"),
         ("SET k2 v NX", "SET k2 v NX"),
-        // A word that means the same is left as it was written.
+        // An option that needs no rewriting keeps its original case.
         ("SET k v pxat 99999999999000", "SET k v pxat 99999999999000"),
         ("HSETEX h pxat 99999999999000 FIELDS 1 f v", "HSETEX h pxat 99999999999000 FIELDS 1 f v"),
         ("SETEX k 10 v", "SET k v PXAT @10000"),
@@ -153,7 +154,7 @@ fn entries_that_groups_have_a_say_in_are_trimmed_in_words_that_every_server_know
             "XCLAIM s g c 0 2-0 3-0 FORCE JUSTID",
             "XCLAIM s g c 0 2-0 3-0 TIME @0 RETRYCOUNT 1 FORCE JUSTID LASTID 4-0",
         ),
-        // 1-0 lies before what the group needs, 4-0 behind it.
+        // 1-0 precedes the entries that the group still needs, and 4-0 follows them.
         (
             "XTRIM s MAXLEN 1 ACKED",
             "MULTI; XTRIM s MINID = 2-0; XDEL s 4-0; XSETID s 4-0 ENTRIESADDED 4 MAXDELETEDID 0-0; EXEC",
@@ -192,7 +193,8 @@ fn random_choices_are_replicated_as_they_fell() {
         ("SPOP s 10", ""),
         ("RPUSH l 3 1 2", "RPUSH l 3 1 2"),
         ("SORT l STORE d", "SORT l STORE d"),
-        // Valkey replicates this as it came: equal weights may come out in another order.
+        // Valkey replicates this verbatim, although elements with equal weights may sort differently on the
+        // replica.
         ("SORT l BY w_* ALPHA STORE d", "MULTI; DEL d; RPUSH d 3 1 2; EXEC"),
     ]);
 }
@@ -251,7 +253,7 @@ fn entries_are_replicated_with_their_ids_and_trimmed_exactly() {
             "XADD t NOMKSTREAM MINID ~ 3 9999999999999-1 a 1",
             "XADD t NOMKSTREAM MINID = 1-2 9999999999999-1 a 1",
         ),
-        // Valkey leaves the limit in, which only its replicas bear with an exact bound.
+        // Valkey keeps LIMIT, which only its own replicas accept together with an exact bound.
         ("XADD t MAXLEN ~ 1 LIMIT 10 9999999999999-2 a 1", "XADD t MAXLEN = 5 9999999999999-2 a 1"),
         ("XTRIM t MAXLEN 1", "XTRIM t MAXLEN 1"),
         ("XTRIM t MAXLEN ~ 0", "XTRIM t MAXLEN = 0"),
@@ -273,7 +275,7 @@ fn deliveries_are_replicated_with_their_times() {
             "XREADGROUP GROUP g d NOACK STREAMS s >",
             "MULTI; XGROUP CREATECONSUMER s g d; XGROUP SETID s g 2-0 ENTRIESREAD 2; EXEC",
         ),
-        // Valkey replicates none of these: its replicas have other consumers and other counts of deliveries.
+        // Valkey replicates none of these, so its replicas have different consumers and delivery counts.
         ("XREADGROUP GROUP g e STREAMS s >", "XGROUP CREATECONSUMER s g e"),
         (
             "XREADGROUP GROUP g c STREAMS s 0",
@@ -290,14 +292,14 @@ fn deliveries_are_replicated_with_their_times() {
             "XCLAIM s g cc 0 1-0 TIME 7 RETRYCOUNT 10 FORCE JUSTID LASTID 3-0",
         ),
         ("XADD s 4-0 a 1", "XADD s 4-0 a 1"),
-        // Valkey replicates each entry by itself.
+        // Valkey replicates each entry separately.
         (
             "XCLAIM s g cc 0 2-0 4-0 FORCE",
             "XCLAIM s g cc 0 2-0 4-0 TIME @0 RETRYCOUNT 2 FORCE JUSTID LASTID 3-0",
         ),
         ("XDEL s 4-0", "XDEL s 4-0"),
         ("wait 10", ""),
-        // Valkey replicates deleted entries as XCLAIM for the consumer that had them.
+        // Valkey replicates deleted entries as XCLAIM for the consumer that owned them.
         (
             "XAUTOCLAIM s g a 0 0 JUSTID",
             "MULTI; XCLAIM s g a 0 1-0 TIME @10 RETRYCOUNT 10 FORCE JUSTID LASTID 3-0; XCLAIM s g a 0 2-0 TIME @10 \

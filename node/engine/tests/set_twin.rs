@@ -1,4 +1,4 @@
-//! Sets in a keyspace against a plain set, through every form a set can have.
+//! Model-based tests of sets in every encoding, against a `BTreeSet`.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Sorted sets against a plain ordered set of pairs: whatever is done to both, both hold the same.
+//! Model-based tests of sorted sets against a map from member to score.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ fn operations() -> impl Strategy<Value = Operation> {
 }
 
 fn name(member: u16) -> Vec<u8> {
-    // Of different lengths, so that they do not compare as the numbers do.
+    // The names have different lengths, so that their lexicographic order differs from the numeric order.
     format!("member{}", u32::from(member) * 7).into_bytes()
 }
 
@@ -108,7 +108,7 @@ impl Pair {
         }
     }
 
-    /// The twin's members in the order of a sorted set.
+    /// Returns the model's members in sorted set order.
     fn ordered(&self) -> Vec<(f64, Vec<u8>)> {
         let mut ordered: Vec<_> = self.twin.iter().map(|(member, score)| (*score, member.clone())).collect();
         ordered.sort_by(|one, other| one.0.partial_cmp(&other.0).unwrap().then_with(|| one.1.cmp(&other.1)));
@@ -191,11 +191,11 @@ fn a_large_set_takes_little_memory_in_any_order_of_insertion_and_gives_it_back()
             let score = (number.wrapping_mul(multiplier) % 1_000_000_007) as f64;
             set.insert(&mut slabs, ScoredMember { score, member: format!("{number:010}").as_bytes() });
         }
-        // Ten bytes of each are the member's.
+        // Subtract the member's own ten bytes.
         let overhead = set.memory_bytes() as u64 / count - 10;
         assert!(overhead <= 38, "{overhead} bytes a member");
         assert!(slabs.allocated_bytes() / count - 10 <= 38);
-        // What is left after most are gone is not scattered over all the nodes there were.
+        // After most members are removed, the survivors must not stay scattered over all the original nodes.
         for number in 0..count {
             if number % 20 != 0 {
                 set.remove(&mut slabs, format!("{number:010}").as_bytes());

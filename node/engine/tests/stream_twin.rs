@@ -1,4 +1,4 @@
-//! Streams against plain vectors: whatever is done to both, both hold the same.
+//! Model-based tests of streams against plain maps and vectors.
 
 use std::collections::BTreeMap;
 
@@ -74,7 +74,7 @@ fn operations() -> impl Strategy<Value = Operation> {
 
 type Words = Vec<Vec<u8>>;
 
-/// What a stream should be. Blocks are lists of ids, those of deleted entries included.
+/// The reference model of a stream. Each block is a list of ids, including those of deleted entries.
 #[derive(Default)]
 struct Twin {
     entries: BTreeMap<StreamId, Words>,
@@ -84,7 +84,7 @@ struct Twin {
     added: u64,
     group_last_id: StreamId,
     consumers: Vec<u8>,
-    /// Consumer, time of delivery, deliveries.
+    /// Maps each id to its consumer, delivery time and delivery count.
     pending: BTreeMap<StreamId, (u8, i64, u64)>,
 }
 
@@ -141,7 +141,7 @@ fn name(consumer: u8) -> Vec<u8> {
     vec![b'c', b'0' + consumer]
 }
 
-/// The consumer's key in the group; it is added if it is not there.
+/// Returns the consumer's key in the group, adding the consumer if necessary.
 fn key_of(group: &mut Group, twin: &mut Twin, consumer: u8, now_ms: i64) -> ConsumerKey {
     if !twin.consumers.contains(&consumer) {
         twin.consumers.push(consumer);
@@ -348,7 +348,7 @@ proptest! {
         let mut stream = Stream::new();
         let mut twin = Twin::default();
         stream.groups.add(b"g", Group::new(StreamId::MIN, Some(0)));
-        // With a limit of one byte each entry has a block of its own.
+        // With a limit of one byte, each entry gets its own block.
         let limits = BlockLimits { bytes: usize::from(one_each), entries };
         for (step, operation) in operations.iter().enumerate() {
             run(&mut stream, &mut twin, operation, limits, step as i64);

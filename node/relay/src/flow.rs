@@ -1,4 +1,4 @@
-//! One direction of a connection: from one socket to another, as fast as the slower of them.
+//! Copies one direction of a connection from one socket to another, with backpressure.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -6,16 +6,16 @@ use std::os::fd::OwnedFd;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
 
-/// Times that one direction is read from before others have their turn.
+/// Maximum number of reads in one direction before other connections are served.
 const READS_MAX: usize = 8;
 
-/// A socket, and what is known of it. It reports changes only, so what is known has to be kept.
+/// A socket and its readiness. Polling is edge-triggered, so the readiness has to be remembered.
 #[derive(Debug)]
 pub struct End {
     pub socket: OwnedFd,
-    /// There may be something to read.
+    /// True if a read may return data.
     pub is_readable: bool,
-    /// The other side sends no more, which only a read that finds nothing shows to be reached.
+    /// True if the peer has closed its write half. Reading must then continue until it returns EOF.
     pub has_hung_up: bool,
 }
 
@@ -25,42 +25,43 @@ impl End {
     }
 }
 
-/// Why a direction stands still for good.
+/// The side whose failure has stopped a direction permanently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Broken {
-    /// Nothing can be read any more, though the end was not reached.
+    /// Reading from the source failed before EOF.
     Source,
-    /// Nobody takes what is sent.
+    /// Writing to the target failed.
     Target,
 }
 
-/// What has been read and not been taken yet: no more than one read. While there is any, nothing is read, so the sender
-/// has to wait.
+/// One direction of a connection. It buffers at most one read, and does not read while the buffer is
+/// non-empty, which applies backpressure to the sender.
 #[derive(Debug, Default)]
 pub struct Flow {
     held: Vec<u8>,
     has_ended: bool,
-    /// The end has been passed on.
+    /// True once EOF has been forwarded to the target.
     pub is_over: bool,
-    /// All that was read so far.
+    /// Total number of bytes read.
     pub read_bytes: u64,
 }
 
 impl Flow {
-    /// Whether the target has got all that was read.
+    /// Returns true if everything that was read has been written to the target.
     pub fn is_empty(&self) -> bool {
         self.held.is_empty()
     }
 
-    /// Have the target get this first.
+    /// Queues `bytes` to be sent to the target before any further data.
     pub fn hold(&mut self, bytes: &[u8]) {
         self.held.extend_from_slice(bytes);
     }
 
-    /// Copy what is there. Returns whether there is more to do at once.
+    /// Copies the available data. Returns true if more work is ready immediately.
     ///
     /// # Errors
-    /// Which side is gone.
+    ///
+    /// Returns the side that failed.
     pub fn run(&mut self, source: &mut End, target: &End, buffer: &mut [u8]) -> Result<bool, Broken> {
         for _ in 0..READS_MAX {
             if !self.held.is_empty() {
@@ -69,12 +70,12 @@ impl Flow {
                 if !self.held.is_empty() {
                     return Ok(false);
                 }
-                // An idle connection keeps no memory.
+                // Free the buffer, so that an idle connection holds no memory.
                 self.held = Vec::new();
             }
             if self.has_ended {
                 if !self.is_over {
-                    // The end cannot be told to who has gone: then the other direction ends too.
+                    // This fails only if the target is already closed, which ends the other direction too.
                     let _ = shutdown(&target.socket, Shutdown::Write);
                     self.is_over = true;
                 }
@@ -87,7 +88,7 @@ impl Flow {
                 Ok((0, _)) => self.has_ended = true,
                 Ok((length, _)) => {
                     self.read_bytes += length as u64;
-                    // Less than there was room for: that was all, and what comes next is reported.
+                    // A short read has drained the socket, and new data triggers a new event.
                     source.is_readable = length == buffer.len() || source.has_hung_up;
                     let count = offer(target, &buffer[..length]).map_err(|_| Broken::Target)?;
                     self.held.extend_from_slice(&buffer[count..length]);
@@ -101,7 +102,7 @@ impl Flow {
     }
 }
 
-/// Send as much as is taken at once.
+/// Sends as much as the socket accepts without blocking, and returns the count.
 fn offer(target: &End, bytes: &[u8]) -> io::Result<usize> {
     loop {
         match send(&target.socket, bytes, SendFlags::NOSIGNAL) {

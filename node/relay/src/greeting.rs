@@ -1,28 +1,29 @@
-//! How the relay introduces a client to the owner, before it copies anything.
+//! The handshake with which the relay introduces a client to the primary before it forwards any data.
 //!
-//! The owner answers `+OK` when it has taken the client. So nothing that a client has sent is lost in a node that is
-//! not the owner any more, and the client can be brought to the next one.
+//! The primary replies `+OK` when it accepts the client. No client data is therefore lost to a node that is
+//! no longer the primary, and the relay can retry with the new one.
 
 use std::net::SocketAddr;
 
 const ACCEPTED: &[u8] = b"+OK\r\n";
-/// The node does not serve the plain port (yet, or any more).
+/// The node does not currently serve the plain port.
 const NOT_HERE: &[u8] = b"-TRYAGAIN";
 
-/// What the owner's first bytes say.
+/// The primary's response to the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// More has to come.
+    /// More bytes are needed.
     Unclear,
     Accepted,
-    /// Another node is the owner.
+    /// Another node is the primary.
     NotHere,
-    /// An error, which is for the client.
+    /// An error, to be forwarded to the client.
     Refused,
 }
 
-/// The command that says who the client is. One of this host has an address that means nothing elsewhere: the owner then
-/// names this host. `memcached_port` is where a client has come to that speaks memcached's protocol.
+/// Encodes the handshake command that identifies the client. A loopback address is meaningless on another
+/// host, so it is sent as `-`, and the primary reports the relay's host instead. For a memcached client,
+/// `memcached_port` is the port to which it connected.
 pub fn command(client: Option<SocketAddr>, token: &str, memcached_port: Option<u16>) -> Vec<u8> {
     let shown = client.filter(|address| !address.ip().to_canonical().is_loopback());
     let address = shown.map_or_else(|| "-".to_owned(), |address| address.to_string());
@@ -42,7 +43,8 @@ const BINARY_REQUEST: u8 = 0x80;
 const BINARY_RESPONSE: u8 = 0x81;
 const TEMPORARY_FAILURE: u8 = 0x86;
 
-/// Translate a RESP error for a memcached client. `received` is the start of its input, which shows its protocol.
+/// Translates a RESP error for a memcached client. `received` is the start of the client's input, which
+/// reveals its protocol.
 pub fn for_memcached(error: &[u8], received: &[u8]) -> Vec<u8> {
     let line = error.strip_prefix(b"-").unwrap_or(error);
     if received.len() < BINARY_HEADER_BYTES || received[0] != BINARY_REQUEST {
@@ -53,7 +55,7 @@ pub fn for_memcached(error: &[u8], received: &[u8]) -> Vec<u8> {
     [&start[..], &(message.len() as u32).to_be_bytes(), opaque, &[0; 8], message].concat()
 }
 
-/// Read the answer's beginning.
+/// Classifies the handshake response from the bytes received so far.
 pub fn answer(received: &[u8]) -> Answer {
     let begins = |with: &[u8]| received.iter().zip(with).all(|(a, b)| a == b);
     match received.len() {
@@ -64,7 +66,7 @@ pub fn answer(received: &[u8]) -> Answer {
     }
 }
 
-/// The length of [`Answer::Accepted`]'s words: what follows is for the client.
+/// Length of the [`Answer::Accepted`] response. Any bytes after it belong to the client.
 pub const ACCEPTED_BYTES: usize = ACCEPTED.len();
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
-//! The relay: on a host that has not the owner of a plain port, it copies the bytes of clients to the owner's host and back.
+//! A TCP proxy for plain ports. When a port's primary is on another host, the relay forwards local
+//! connections to it.
 //!
-//! It knows nothing of commands, so TLS passes through it. The bus tells it where the owner is (`bus/plain/relay.py`).
+//! The relay does not parse commands, so TLS passes through it. The bus sends it the location of each primary
+//! (`bus/plain/relay.py`).
 
 mod flow;
 mod greeting;

@@ -1,4 +1,5 @@
-//! `pycluster-relay CONTROL LISTENER...`: descriptors that the supervisor has opened.
+//! `pycluster-relay CONTROL LISTENER...`, where the arguments are file descriptors inherited from the
+//! supervisor.
 
 use std::os::fd::{FromRawFd, OwnedFd, RawFd};
 use std::process::ExitCode;
@@ -23,8 +24,9 @@ fn main() -> ExitCode {
 
 fn inherited(word: &str) -> Option<OwnedFd> {
     let number: RawFd = word.parse().ok().filter(|number| *number > 2)?;
-    // SAFETY: whoever starts this program leaves the descriptor to it, and names it once. One that is not open is refused
-    // below, before anything else has been opened.
+    // SAFETY: the parent process passes ownership of the descriptor and lists it only once. If it is not
+    // open, `fcntl_setfd` fails and it is forgotten without being closed. Nothing else has been opened yet
+    // that could reuse its number.
     let descriptor = unsafe { OwnedFd::from_raw_fd(number) };
     if fcntl_setfd(&descriptor, FdFlags::CLOEXEC).is_err() {
         std::mem::forget(descriptor);

@@ -1,4 +1,4 @@
-//! A client and its way to the owner.
+//! A relayed connection: the client's socket and its upstream socket to the primary.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,69 +14,72 @@ use crate::flow::{Broken, End, Flow};
 use crate::greeting::{self, Answer};
 use crate::routes::Place;
 
-/// How long a client waits for an owner. After that it is told to try again.
+/// How long a client waits for a primary before it gets a LOADING error.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// When the next attempt is made with an owner that does not take the client yet. Each further one comes after twice the time.
+/// Initial delay before retrying a primary that has not accepted the client. The delay doubles with each
+/// attempt.
 const RETRY: Duration = Duration::from_millis(20);
 const DOUBLINGS_MAX: u32 = 5;
-/// What a former owner has answered has come by then.
+/// Grace period in which replies from a former primary can still arrive.
 const PARTING: Duration = Duration::from_millis(500);
-/// How long a client may keep a connection that the owner has ended: as long as the system gives it.
+/// How long a client may keep a connection that the primary has closed. Matches the kernel's timeout for
+/// half-closed connections.
 const FAREWELL: Duration = Duration::from_secs(60);
-/// Who sends one command after the other has sent the next within this time.
+/// Idle time after which a connection is considered quiescent. An active client sends its next command
+/// sooner.
 const REST: Duration = Duration::from_millis(20);
-/// As `tcp-keepalive` is by default.
+/// Matches the default of `tcp-keepalive`.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 const GREETING_BYTES_MAX: usize = 512;
 const TLS_HANDSHAKE: u8 = 0x16;
 const NO_OWNER: &[u8] = b"-LOADING Valkey is loading the dataset in memory\r\n";
 
-/// How far the connection to the owner is.
+/// State of the connection to the primary.
 #[derive(Debug)]
 enum Stage {
-    /// There is none.
+    /// Not connected.
     Waiting,
     Connecting,
-    /// The answer's beginning, if it has come.
+    /// Waiting for the handshake response. Holds the bytes received so far.
     Greeting(Vec<u8>),
     Open,
 }
 
-/// What is to be done with a pair next.
+/// The action that the event loop takes next for a pair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Nothing until a socket has changed.
+    /// Wait for a socket event.
     Wait,
-    /// The same again, after others.
+    /// Serve the pair again after the other pairs.
     GoOn,
-    /// To look at it at this time.
+    /// Serve the pair again at this time.
     WakeAt(Instant),
-    /// It is over.
+    /// Close the pair.
     Close,
 }
 
 #[derive(Debug)]
 pub struct Pair {
-    /// The plain port that the client has come to.
+    /// The plain port to which the client connected.
     pub port: u16,
-    /// The client speaks memcached's protocol.
+    /// True if the client uses the memcached protocol.
     pub is_memcached: bool,
     pub client: End,
     pub owner: Option<End>,
-    /// Whom the connection leads to.
+    /// The primary that the upstream connection targets.
     place: Option<Place>,
     address: Option<SocketAddr>,
     stage: Stage,
-    /// Attempts to reach this owner.
+    /// Number of connection attempts to the current primary.
     attempts: u32,
-    /// It is among the relay's busy pairs.
+    /// True if the pair is in the relay's busy list.
     pub is_busy: bool,
     since: Instant,
-    /// When a connection to a former owner, or one that the owner has ended, is closed.
+    /// Deadline for closing a connection to a former primary, or one that the primary has closed.
     ends_at: Option<Instant>,
     up: Flow,
     down: Flow,
-    /// When bytes were copied last, and whether these were an answer.
+    /// When data was last copied. `is_answered` is true if that data included a reply.
     copied_at: Instant,
     is_answered: bool,
 }
@@ -103,13 +106,14 @@ impl Pair {
         }
     }
 
-    /// Go to the owner as it is now. Returns whether there is a new connection, which has to be watched.
+    /// Directs the pair to the current primary. Returns true if this opened a new socket, which the caller
+    /// must register.
     pub fn follow(&mut self, place: Option<&Place>, now: Instant) -> bool {
         if matches!(self.stage, Stage::Open) {
             if self.place.as_ref() != place {
                 self.ends_at.get_or_insert(now + PARTING);
             } else if !self.down.is_over {
-                // It could not be written to for a moment, and is the owner still.
+                // The route changed only briefly and this node is still the primary, so cancel the deadline.
                 self.ends_at = None;
             }
             return false;
@@ -130,7 +134,7 @@ impl Pair {
         true
     }
 
-    /// Do what can be done now.
+    /// Makes as much progress as possible without blocking.
     pub fn serve(&mut self, buffer: &mut [u8], now: Instant) -> Next {
         if self.ends_at.is_some_and(|at| at <= now) {
             return self.abort();
@@ -152,18 +156,20 @@ impl Pair {
         self.copy(buffer, now)
     }
 
-    /// Whether no owner has taken the client so far.
+    /// Returns true if no primary has accepted the client yet.
     pub fn is_untaken(&self) -> bool {
         !matches!(self.stage, Stage::Open)
     }
 
-    /// Whether it can end without anybody missing an answer, as far as that shows without reading what is said.
+    /// Returns true if the pair appears to have no request in flight, judging by traffic alone, without
+    /// parsing it.
     pub fn is_at_rest(&self, now: Instant) -> bool {
         let has_all = self.up.is_empty() && self.down.is_empty() && self.is_answered;
         matches!(self.stage, Stage::Open) && has_all && now >= self.copied_at + REST
     }
 
-    /// Take the next steps towards the owner that do not need waiting. Returns the error by which it refuses the client.
+    /// Advances the connect and the handshake without blocking. Returns the primary's error if it rejects the
+    /// client.
     fn approach(&mut self) -> Option<Vec<u8>> {
         let owner = self.owner.as_ref()?;
         let mut is_lost = false;
@@ -173,7 +179,7 @@ impl Pair {
                     let token = self.place.as_ref().map_or("", |place| &place.token);
                     let command =
                         greeting::command(self.address, token, self.is_memcached.then_some(self.port));
-                    // A new connection takes so little at once.
+                    // A new socket always has buffer space for this short command.
                     is_lost = send(&owner.socket, &command, SendFlags::NOSIGNAL) != Ok(command.len());
                     self.stage = Stage::Greeting(Vec::new());
                 }
@@ -214,7 +220,7 @@ impl Pair {
         if up == Err(Broken::Source) {
             return self.abort();
         }
-        // When the owner takes no more, what it has answered before is still passed on.
+        // Even if writing to the primary has failed, forward the replies that it has already sent.
         let Ok(down) = self.down.run(owner, &self.client, buffer) else { return self.abort() };
         if (self.up.read_bytes, self.down.read_bytes) != before {
             (self.copied_at, self.is_answered) = (now, self.down.read_bytes > before.1);
@@ -236,25 +242,26 @@ impl Pair {
         self.stage = Stage::Waiting;
     }
 
-    /// End both connections as one that has failed: whoever waits for an answer knows that none comes.
+    /// Resets both connections, so that a client waiting for a reply sees the failure.
     fn abort(&mut self) -> Next {
         for end in std::iter::once(&self.client).chain(&self.owner) {
-            // Closed in order instead, if that can't be set.
+            // If this fails, the connection is closed gracefully instead.
             let _ = sockopt::set_socket_linger(&end.socket, Some(Duration::ZERO));
         }
         Next::Close
     }
 
-    /// Tell the client why it is not served.
+    /// Sends the client an error and closes the pair.
     fn refuse(&self, error: &[u8]) -> Next {
         let mut first = [0; greeting::BINARY_HEADER_BYTES];
         let length = recv(&self.client.socket, &mut first, RecvFlags::PEEK).map_or(0, |(length, _)| length);
         let received = &first[..length];
         if received.first() != Some(&TLS_HANDSHAKE) {
             let error = if self.is_memcached { &greeting::for_memcached(error, received) } else { error };
-            // Who has gone needs no answer.
+            // Ignore the failure if the client has already disconnected.
             let _ = send(&self.client.socket, error, SendFlags::NOSIGNAL);
-            // What is left unread would reset the connection before the answer is heard.
+            // Drain the input, because closing with unread data would reset the connection before the client
+            // reads the error.
             let _ = recv(&self.client.socket, &mut [0; 4096], RecvFlags::empty());
         }
         Next::Close
@@ -272,7 +279,8 @@ fn begin_to_connect(address: SocketAddr) -> io::Result<OwnedFd> {
     }
 }
 
-/// Options that can't be set cost latency or a late notice of a dead peer, not the connection.
+/// Sets `TCP_NODELAY` and keepalive. Failures are ignored, because they only add latency or delay the
+/// detection of a dead peer.
 fn set_options(socket: &OwnedFd) {
     let _ = sockopt::set_tcp_nodelay(socket, true);
     let _ = sockopt::set_socket_keepalive(socket, true);

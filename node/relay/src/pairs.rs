@@ -1,4 +1,4 @@
-//! All pairs by their numbers, and the times at which some are to be looked at.
+//! A slab of connection pairs, addressed by index, with a timer queue.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -9,7 +9,8 @@ use crate::pair::Pair;
 pub struct Pairs {
     places: Vec<Option<Pair>>,
     free: Vec<usize>,
-    /// Numbers of pairs that have ended since [`Pairs::reuse`]: events that were reported before may name them.
+    /// Indexes removed since the last [`Pairs::reuse`]. They cannot be reused yet, because already polled
+    /// events may refer to them.
     ended: Vec<usize>,
     times: BTreeSet<(Instant, usize)>,
     time_of: Vec<Option<Instant>>,
@@ -34,7 +35,7 @@ impl Pairs {
         self.places.get_mut(number)?.as_mut()
     }
 
-    /// Close both connections of a pair.
+    /// Removes a pair and closes both of its connections.
     pub fn remove(&mut self, number: usize) {
         if self.places[number].take().is_some() {
             self.wake_at(number, None);
@@ -42,7 +43,7 @@ impl Pairs {
         }
     }
 
-    /// Have the numbers of ended pairs for new ones: all events are handled.
+    /// Makes the indexes of removed pairs available again. Call it only after all polled events are handled.
     pub fn reuse(&mut self) {
         self.free.append(&mut self.ended);
     }
@@ -51,7 +52,7 @@ impl Pairs {
         (0..self.places.len()).filter(|number| self.places[*number].is_some()).collect()
     }
 
-    /// Look at a pair at this time, and at no other.
+    /// Sets or clears the pair's timer, replacing any previous one.
     pub fn wake_at(&mut self, number: usize, time: Option<Instant>) {
         if self.time_of[number] == time {
             return;
@@ -64,12 +65,12 @@ impl Pairs {
         }
     }
 
-    /// The earliest of these times.
+    /// Returns the earliest timer deadline.
     pub fn next_time(&self) -> Option<Instant> {
         self.times.first().map(|(time, _)| *time)
     }
 
-    /// The pairs whose time has come.
+    /// Returns the indexes of the pairs whose timers have expired.
     pub fn due(&self, now: Instant) -> Vec<usize> {
         self.times.iter().take_while(|(time, _)| *time <= now).map(|(_, number)| *number).collect()
     }

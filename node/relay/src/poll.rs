@@ -1,4 +1,4 @@
-//! Which sockets have changed. Each is watched once, for everything, and reports a change once.
+//! An epoll wrapper. Each connection is registered once, edge-triggered, for all event types.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -10,15 +10,15 @@ use rustix::io::Errno;
 
 const EVENTS_MAX: usize = 256;
 
-/// What a socket is to the relay.
+/// Identifies the socket that an event belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     Control,
-    /// By its number among the listeners.
+    /// A listening socket, by listener index.
     Listener(usize),
-    /// The client's end of a pair, by the pair's number.
+    /// The client socket of a pair, by pair index.
     Client(usize),
-    /// The owner's end.
+    /// The upstream socket of a pair, by pair index.
     Owner(usize),
 }
 
@@ -55,12 +55,12 @@ impl Event {
         self.flags.intersects(epoll::EventFlags::IN) || self.has_hung_up()
     }
 
-    /// The other side sends no more.
+    /// Returns true if the peer has closed its write half.
     pub fn has_hung_up(&self) -> bool {
         self.flags.intersects(epoll::EventFlags::RDHUP) || self.is_lost()
     }
 
-    /// The connection is over in both directions, or has failed.
+    /// Returns true if the connection is closed in both directions or has failed.
     pub fn is_lost(&self) -> bool {
         self.flags.intersects(epoll::EventFlags::HUP | epoll::EventFlags::ERR)
     }
@@ -76,25 +76,25 @@ impl Poll {
         Ok(Self { fd: epoll::create(epoll::CreateFlags::CLOEXEC)? })
     }
 
-    /// Hear of all changes of a connection.
+    /// Registers a connection for all events, edge-triggered.
     pub fn watch(&self, socket: &impl AsFd, source: Source) -> io::Result<()> {
         let flags =
             epoll::EventFlags::IN | epoll::EventFlags::OUT | epoll::EventFlags::RDHUP | epoll::EventFlags::ET;
         Ok(epoll::add(&self.fd, socket, source.to_data(), flags)?)
     }
 
-    /// Hear of a socket for as long as there is something to take from it.
+    /// Registers a socket for read events, level-triggered.
     pub fn watch_input(&self, socket: &impl AsFd, source: Source) -> io::Result<()> {
         Ok(epoll::add(&self.fd, socket, source.to_data(), epoll::EventFlags::IN)?)
     }
 
-    /// Hear no more of a socket that others have as well.
+    /// Deregisters a socket that stays open because other processes share it.
     pub fn forget(&self, socket: &impl AsFd) {
-        // One that is not watched needs nothing.
+        // Ignore the error if the socket was not registered.
         let _ = epoll::delete(&self.fd, socket);
     }
 
-    /// Wait for changes, for at most this long.
+    /// Waits for events until the timeout expires.
     pub fn wait(&self, timeout: Option<Duration>, events: &mut Vec<Event>) -> io::Result<()> {
         let timeout = timeout.map(|timeout| Timespec {
             tv_sec: timeout.as_secs() as i64,

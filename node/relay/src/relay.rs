@@ -1,4 +1,4 @@
-//! The loop: accepts clients while the owner of their port is on another host, and brings them there.
+//! The event loop. Accepts clients while their port's primary is on another host, and forwards them to it.
 
 use std::ffi::OsStr;
 use std::io;
@@ -17,18 +17,19 @@ use crate::pairs::Pairs;
 use crate::poll::{Event, Poll, Source};
 use crate::routes::{Route, parse};
 
-/// Read at once, and so the most that is kept of one direction.
+/// Size of one read, and therefore the maximum buffered per direction.
 const READ_BYTES: usize = 16 << 10;
 const MESSAGE_BYTES_MAX: usize = 16 << 10;
-/// Clients accepted before the others are served again.
+/// Maximum number of clients accepted before existing connections are served again.
 const ACCEPTS_MAX: usize = 64;
-/// Descriptors for all that is no client.
+/// File descriptors reserved for everything except client connections.
 const OTHERS: usize = 32;
-/// How long nobody is accepted after the system had no descriptor left.
+/// How long accepting is paused after file descriptors run out.
 const SHORTAGE: Duration = Duration::from_millis(100);
-/// What the supervisor says to a relay that is to end.
+/// The supervisor's message that starts a graceful shutdown.
 const LEAVE: &[u8] = b"leave\n";
-/// How long clients may take to get their answers then, and how often they are looked at.
+/// How long clients have to receive their replies during shutdown. `LOOK` is the interval between checks for
+/// idle clients.
 const LEAVING: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(10);
 
@@ -48,19 +49,21 @@ pub struct Relay<'a> {
     pairs: Pairs,
     pairs_max: usize,
     buffer: Vec<u8>,
-    /// Pairs with more to do.
+    /// Pairs that have more work ready.
     busy: Vec<usize>,
-    /// Until when nobody is accepted, as descriptors are short.
+    /// Accepting is paused until this time, because file descriptors ran out.
     short_until: Option<Instant>,
-    /// When all that is left is closed.
+    /// The shutdown deadline, at which all remaining connections are closed.
     ends_at: Option<Instant>,
 }
 
 impl<'a> Relay<'a> {
-    /// A relay for the plain ports that these sockets listen at. The bus sends routes to `control`, a socket for datagrams.
+    /// Creates a relay for the plain ports on which `sockets` listen. The bus sends routes to the datagram
+    /// socket `control`.
     ///
     /// # Errors
-    /// They are no such sockets, or can't be polled.
+    ///
+    /// Returns an error if a descriptor is not such a socket or cannot be polled.
     pub fn new(control: &'a OwnedFd, sockets: &'a [OwnedFd]) -> io::Result<Self> {
         let poll = Poll::new()?;
         poll.watch_input(control, Source::Control)?;
@@ -80,10 +83,11 @@ impl<'a> Relay<'a> {
         })
     }
 
-    /// Serve until the supervisor says to leave, and the clients have their answers.
+    /// Runs until the supervisor requests a shutdown and the clients are drained.
     ///
     /// # Errors
-    /// The system refused to wait for events.
+    ///
+    /// Returns an error if waiting for events fails.
     pub fn run(&mut self) -> io::Result<()> {
         let mut events = Vec::new();
         while self.pairs.len() > 0 || self.ends_at.is_none() {
@@ -192,7 +196,7 @@ impl<'a> Relay<'a> {
                     self.follow(pair, now);
                     self.serve(pair, now);
                 }
-                // The others wait in the system's queue.
+                // The remaining clients wait in the listen backlog.
                 Err(Errno::MFILE | Errno::NFILE) => {
                     self.short_until = Some(now + SHORTAGE);
                     return;
@@ -202,7 +206,7 @@ impl<'a> Relay<'a> {
         }
     }
 
-    /// Have a pair go to the owner of its port.
+    /// Directs a pair to the current primary of its port.
     fn follow(&mut self, number: usize, now: Instant) {
         let Some(pair) = self.pairs.get(number) else { return };
         let route = route_of(&self.routes, pair.port);
@@ -229,8 +233,8 @@ impl<'a> Relay<'a> {
         }
     }
 
-    /// Accept where the owner is on another host, while there is room: all others wait in the system's queue, for the next
-    /// relay if this one leaves.
+    /// Enables the listeners whose primary is on another host, as long as there is capacity. Other clients
+    /// wait in the listen backlog, where the next relay accepts them if this one shuts down.
     fn choose_listeners(&mut self) {
         let may_accept = self.short_until.is_none() && self.ends_at.is_none();
         let has_room = may_accept && self.pairs.len() < self.pairs_max;
@@ -254,7 +258,7 @@ fn route_of(routes: &[Route], port: u16) -> Option<&Route> {
     routes.iter().find(|route| route.port == port)
 }
 
-/// The port that a socket serves. That of a Unix socket is in its name, `PORT.sock`.
+/// Returns the port that a socket serves. For a Unix socket, the port comes from its name, `PORT.sock`.
 fn port_of(socket: &OwnedFd) -> io::Result<u16> {
     let local = getsockname(socket)?;
     let Ok(unix) = SocketAddrUnix::try_from(local.clone()) else {
@@ -265,10 +269,10 @@ fn port_of(socket: &OwnedFd) -> io::Result<u16> {
     name.and_then(|name| name.parse().ok()).ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))
 }
 
-/// Raise the limit of descriptors as far as the system allows it; for how many pairs there is room then.
+/// Raises the file descriptor limit as far as the system allows, and returns how many pairs fit.
 fn room_for_pairs() -> usize {
     let limit = getrlimit(Resource::Nofile);
-    // As it was, if it can't be raised.
+    // If this fails, the current limit stays in effect.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
     let descriptors = getrlimit(Resource::Nofile).current.map_or(usize::MAX, |limit| limit as usize);
     (descriptors.saturating_sub(OTHERS) / 2).max(1)

@@ -1,29 +1,31 @@
-//! Where the owners of plain ports are, as the bus says it: one line a port, all of them in each message.
+//! Parses the routing messages from the bus. Each message lists all plain ports and their primaries, one per
+//! line.
 
 use std::net::{IpAddr, SocketAddr};
 
-/// The owner of a plain port: a run of a node.
+/// The primary of a plain port: one incarnation of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// Where the node listens.
+    /// The node's listening address.
     pub address: SocketAddr,
-    /// What it lets a relay in by. Each run has another.
+    /// The token with which the relay authenticates. It differs for each incarnation.
     pub token: String,
-    /// It is on this host, where it accepts clients itself.
+    /// True if the node is on this host, where it accepts clients directly.
     pub is_here: bool,
 }
 
-/// A plain port, and its owner if it has one.
+/// A plain port and its primary, if it has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     pub port: u16,
-    /// Its clients speak memcached's protocol.
+    /// True if the port serves the memcached protocol.
     pub is_memcached: bool,
     pub owner: Option<Place>,
 }
 
-/// The routes of a message: `PORT none`, `PORT here HOST NODEPORT TOKEN` or `PORT away HOST NODEPORT TOKEN`, with `memcached`
-/// behind it where its clients speak that. `None` if a line is anything else.
+/// Parses a message. Each line is `PORT none`, `PORT here HOST NODEPORT TOKEN` or
+/// `PORT away HOST NODEPORT TOKEN`, followed by `memcached` for a memcached port. Returns `None` if any line
+/// is malformed.
 pub fn parse(message: &[u8]) -> Option<Vec<Route>> {
     std::str::from_utf8(message).ok()?.lines().map(parse_line).collect()
 }

@@ -1,4 +1,4 @@
-//! The relay between real sockets: clients on one side, a node that is made up on the other.
+//! Tests the relay on real sockets, between clients and a fake primary.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use pycluster_relay::relay::Relay;
 
-/// No test waits for longer.
+/// Timeout for every wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A relay that runs until the test's process ends.
+/// A relay that runs until the test process exits.
 struct Running {
     routes: UnixDatagram,
     port: u16,
@@ -27,7 +27,7 @@ impl Running {
         Self::at(listener.into(), port)
     }
 
-    /// One whose clients come to this socket.
+    /// Starts a relay on the given listening socket.
     fn at(listener: OwnedFd, port: u16) -> Self {
         let (ours, theirs) = UnixDatagram::pair().unwrap();
         theirs.set_nonblocking(true).unwrap();
@@ -58,7 +58,7 @@ impl Owner {
         Self(TcpListener::bind("127.0.0.1:0").unwrap())
     }
 
-    /// The next connection, after the relay has said whom it brings.
+    /// Accepts the next connection and reads the relay's handshake, without replying.
     fn greeted(&self) -> TcpStream {
         let mut connection = patient(self.0.accept().unwrap().0);
         let expected =
@@ -102,7 +102,7 @@ fn bytes_and_the_end_of_each_direction_are_passed_on() {
     assert_eq!(received(&mut server, 6), b"PING\r\n");
     client.shutdown(Shutdown::Write).unwrap();
     assert_eq!(rest(&mut server), b"");
-    // It has heard all, and answers still.
+    // The server has read EOF, but can still reply.
     server.write_all(b"+PONG\r\n").unwrap();
     drop(server);
     assert_eq!(rest(&mut client), b"+PONG\r\n");
@@ -152,7 +152,7 @@ fn a_slow_reader_holds_up_its_sender_and_nobody_else() {
     client.write_all(b"a").unwrap();
     let mut server = owner.accept();
     assert_eq!(received(&mut server, 1), b"a");
-    // The system's buffers take some megabytes, and the relay keeps next to nothing.
+    // The kernel's socket buffers absorb a few megabytes, while the relay buffers almost nothing.
     let piece = vec![7_u8; 1 << 20];
     server.set_nonblocking(true).unwrap();
     let mut sent = 0;
@@ -163,7 +163,7 @@ fn a_slow_reader_holds_up_its_sender_and_nobody_else() {
             Err(error) => {
                 assert_eq!(error.kind(), ErrorKind::WouldBlock);
                 stuck += 1;
-                // Others are served meanwhile.
+                // Other clients are still served.
                 let mut other = relay.connect();
                 other.write_all(b"b").unwrap();
                 let mut theirs = owner.accept();
@@ -187,7 +187,7 @@ fn a_reset_is_passed_on_to_the_other_side() {
     client.write_all(b"ab").unwrap();
     let mut server = owner.accept();
     assert_eq!(received(&mut server, 1), b"a");
-    // What it leaves unread resets the connection.
+    // Closing with unread data resets the connection.
     drop(server);
     assert_eq!(client.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
 }
@@ -199,7 +199,7 @@ fn who_comes_while_there_is_no_owner_is_brought_to_the_next() {
     let mut client = relay.connect();
     client.write_all(b"PING\r\n").unwrap();
     relay.lead_to(&owner);
-    // It is the owner, but does not know it yet.
+    // The node is the primary, but has not learned that yet.
     owner.greeted().write_all(b"-TRYAGAIN Another node serves the plain port\r\n").unwrap();
     drop(owner.greeted());
     let mut server = owner.accept();
@@ -216,7 +216,7 @@ fn connections_end_when_another_node_is_the_owner() {
     client.write_all(b"a").unwrap();
     let mut lost = owners[0].accept();
     assert_eq!(received(&mut lost, 1), b"a");
-    // The host is gone, so nothing ends the connection but the news.
+    // Simulate a lost host: only the route update can end the connection.
     relay.lead_to(&owners[1]);
     assert_eq!(client.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
     let mut next = relay.connect();

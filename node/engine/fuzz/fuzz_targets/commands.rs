@@ -1,4 +1,4 @@
-//! A whole engine, and commands that the bytes choose from the command table.
+//! Fuzzes a complete engine with commands generated from the command table.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! A whole engine, and a client that sends any bytes.
+//! Fuzzes a complete engine with arbitrary bytes from a client.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! A whole engine, and a client that sends any bytes where memcached's protocol is spoken.
+//! Fuzzes a complete engine with arbitrary bytes on its memcached port.
 
 #![no_main]
 

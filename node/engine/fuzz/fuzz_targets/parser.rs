@@ -1,4 +1,4 @@
-//! The parser alone: the first bytes are the sizes of pieces, the others the stream.
+//! Fuzzes the request parser. The first input bytes select the chunk sizes, and the rest is the byte stream.
 
 #![no_main]
 

@@ -1,4 +1,5 @@
-//! RDB images: the first bytes are the sizes of pieces, the others the image behind a header.
+//! Fuzzes the RDB loader. The first input bytes select the chunk sizes, and the rest is the snapshot after
+//! its header.
 
 #![no_main]
 

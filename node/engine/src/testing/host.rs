@@ -1,4 +1,4 @@
-//! Nodes with sockets.
+//! Test nodes with a reactor and real sockets.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -18,17 +18,17 @@ use crate::server::Core;
 use crate::slot::SLOT_COUNT;
 use crate::tls::Transport;
 
-/// A node with clients that are connected by sockets.
+/// A test node whose clients are connected over sockets.
 pub struct Host {
     pub core: Core,
     pub reactor: Reactor,
 }
 
-/// One of its clients.
+/// The test's end of a connection to a [`Host`].
 pub struct Wire(UnixStream);
 
 impl Host {
-    /// A node alone.
+    /// Creates a standalone node.
     pub fn alone() -> Self {
         let reactor = Reactor::new(10).expect("an epoll instance");
         let mut core = Node::alone().core;
@@ -37,7 +37,7 @@ impl Host {
         Self { core, reactor }
     }
 
-    /// A member of a cluster of which it serves the slots below `end`.
+    /// Creates a cluster node that serves the slots below `end`.
     pub fn member(end: u16) -> Self {
         let mut host = Self::alone();
         let images = std::mem::take(&mut host.core.server.images);
@@ -47,7 +47,7 @@ impl Host {
         host
     }
 
-    /// Serve the slots below `end` from now on; the others are at `there:2`.
+    /// Makes the node serve the slots below `end`. The remaining slots belong to `there:2`.
     pub fn serve_slots_below(&mut self, end: u16) {
         let owners: Vec<u8> =
             (0..SLOT_COUNT).flat_map(|slot| u16::to_le_bytes(u16::from(slot >= end))).collect();
@@ -55,18 +55,18 @@ impl Host {
         self.set_topology(Topology::new(&owners, endpoints, Some(0), false, None).expect("a topology"));
     }
 
-    /// Hear who serves which slot.
+    /// Applies a new slot topology.
     pub fn set_topology(&mut self, topology: Topology) {
         self.core.take_topology(topology);
         self.reactor.topology_changed(&mut self.core).expect("a turn");
     }
 
-    /// What wakes the node.
+    /// Returns the reactor's waker.
     pub fn waker(&self) -> Arc<Waker> {
         self.reactor.waker()
     }
 
-    /// Connect a client.
+    /// Connects a client.
     pub fn connect(&mut self) -> Wire {
         let (ours, theirs) = UnixStream::pair().expect("a pair of sockets");
         ours.set_nonblocking(true).expect("a socket");
@@ -75,7 +75,7 @@ impl Host {
         Wire(theirs)
     }
 
-    /// Connect a client that speaks memcached's protocol to a database.
+    /// Connects a memcached client to database `db`.
     pub fn connect_memcached(&mut self, db: usize) -> Wire {
         let wire = self.connect();
         let newest = self.core.server.clients.others_mut().max_by_key(|client| client.session.id);
@@ -83,7 +83,7 @@ impl Host {
         wire
     }
 
-    /// The other end of a link on which other nodes are sent what they want.
+    /// Opens an outgoing pub/sub link and returns its remote end.
     pub fn link_to(&mut self, name: &str) -> Wire {
         let (ours, theirs) = UnixStream::pair().expect("a pair of sockets");
         theirs.set_nonblocking(true).expect("a socket");
@@ -91,7 +91,8 @@ impl Host {
         Wire(theirs)
     }
 
-    /// The primary's end of a link on which it has answered PSYNC, and sent some bytes behind that.
+    /// Attaches the node to a primary that has answered PSYNC and then sent `received`. Returns the primary's
+    /// end of the link.
     pub fn follow(&mut self, handshake: Handshake, received: &[u8]) -> Wire {
         let (ours, theirs) = UnixStream::pair().expect("a pair of sockets");
         theirs.set_nonblocking(true).expect("a socket");
@@ -101,7 +102,7 @@ impl Host {
         Wire(theirs)
     }
 
-    /// The other end of a link on which a node sends.
+    /// Opens an incoming pub/sub link and returns its remote end.
     pub fn link_from(&mut self) -> Wire {
         let (ours, theirs) = UnixStream::pair().expect("a pair of sockets");
         theirs.set_nonblocking(true).expect("a socket");
@@ -109,12 +110,12 @@ impl Host {
         Wire(theirs)
     }
 
-    /// Forget another node.
+    /// Forgets a peer node.
     pub fn forget_peer(&mut self, node_id: &str) {
         self.reactor.forget_peer(&mut self.core, node_id);
     }
 
-    /// Connect a client over TCP, which tells of a peer that has gone in other ways.
+    /// Connects a client over TCP, which reports a closed peer differently from a Unix socket.
     pub fn connect_over_tcp(&mut self) -> Wire {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let theirs = TcpStream::connect(listener.local_addr().expect("an address")).expect("a connection");
@@ -122,11 +123,12 @@ impl Host {
         ours.set_nonblocking(true).expect("a socket");
         theirs.set_nonblocking(true).expect("a socket");
         self.reactor.welcome(&mut self.core, ours.into());
-        // It is read from and written to alike.
+        // Wrapping the TCP socket in a `UnixStream` works, because reads and writes are the same system
+        // calls.
         Wire(OwnedFd::from(theirs).into())
     }
 
-    /// Serve what clients have sent, however many portions that is done in.
+    /// Runs the event loop until no work is pending.
     pub fn turn(&mut self) {
         self.step();
         while self.reactor.has_more(&self.core) {
@@ -134,18 +136,18 @@ impl Host {
         }
     }
 
-    /// Serve one portion of what clients have sent.
+    /// Runs one event-loop iteration.
     pub fn step(&mut self) {
         self.reactor.turn(&mut self.core, 0).expect("a turn");
     }
 
-    /// End the script that has run for long, as when the node ends.
+    /// Terminates the long-running script, as on shutdown.
     pub fn end_script(&mut self) {
         self.reactor.end_script(&mut self.core, "ERR The script was ended");
         self.turn();
     }
 
-    /// Run many commands of a client, one a line, without a look at their replies.
+    /// Runs many commands, one per line, and discards their replies.
     pub fn run_all(&mut self, wire: &mut Wire, lines: &str) {
         let lines: Vec<&str> = lines.lines().collect();
         for some in lines.chunks(16) {
@@ -153,7 +155,7 @@ impl Host {
         }
     }
 
-    /// Wait for something to do, and do it.
+    /// Blocks until an event arrives, then processes it.
     pub fn wait(&mut self) {
         let mut ready =
             [rustix::event::PollFd::from_borrowed_fd(self.reactor.fd(), rustix::event::PollFlags::IN)];
@@ -161,14 +163,14 @@ impl Host {
         self.turn();
     }
 
-    /// Run a client's commands, one a line; what it has received after that.
+    /// Runs commands, one per line, and returns the client's output.
     pub fn run(&mut self, wire: &mut Wire, lines: &str) -> String {
         wire.send(lines);
         self.turn();
         wire.received()
     }
 
-    /// Serve until this client has received something, for ten seconds at most.
+    /// Runs the event loop until the client receives output, for at most ten seconds.
     pub fn wait_for(&mut self, wire: &mut Wire) -> String {
         let start = std::time::Instant::now();
         while start.elapsed() < Duration::from_secs(10) {
@@ -183,44 +185,44 @@ impl Host {
 }
 
 impl Wire {
-    /// Send commands, one a line.
+    /// Sends commands, one per line.
     pub fn send(&mut self, lines: &str) {
         for line in lines.lines() {
             self.send_bytes(format!("{line}\r\n").as_bytes());
         }
     }
 
-    /// Send bytes as they are.
+    /// Sends raw bytes.
     pub fn send_bytes(&mut self, bytes: &[u8]) {
         self.0.write_all(bytes).expect("room in the socket");
     }
 
-    /// Send no more.
+    /// Shuts down the write half of the connection.
     pub fn end(&mut self) {
         self.0.shutdown(Shutdown::Write).expect("a connection");
     }
 
-    /// Hang up without taking what has been received: the other side gets an error.
+    /// Closes the connection with a reset, discarding unread input. The node gets an error.
     pub fn reset(self) {
         rustix::net::sockopt::set_socket_linger(&self.0, Some(Duration::ZERO)).expect("a socket");
     }
 
-    /// Send as much of `bytes` as there is room for; how much that was.
+    /// Sends as much of `bytes` as the socket accepts and returns the count.
     pub fn send_some(&mut self, bytes: &[u8]) -> usize {
         self.0.write(bytes).unwrap_or(0)
     }
 
-    /// The connection, for another node.
+    /// Returns the socket, so that it can be passed to another node.
     pub fn into_socket(self) -> OwnedFd {
         self.0.into()
     }
 
-    /// What has been received and not been looked at yet; ends with `<closed>` if the connection has ended.
+    /// Returns the output received since the last call, followed by `<closed>` if the connection was closed.
     pub fn received(&mut self) -> String {
         String::from_utf8_lossy(&self.received_bytes()).into_owned()
     }
 
-    /// The same as it came.
+    /// Like `received`, but returns raw bytes.
     pub fn received_bytes(&mut self) -> Vec<u8> {
         let mut bytes = Vec::new();
         match self.0.read_to_end(&mut bytes) {

@@ -1,24 +1,24 @@
-//! What tests need of the system.
+//! Operating system helpers for tests.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Kilobytes of the process's own memory that are resident.
+/// Returns the resident anonymous memory of the process in kilobytes.
 pub fn resident_kb() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").expect("a Linux system");
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("such a line");
     line.split_whitespace().next().and_then(|number| number.parse().ok()).expect("a number")
 }
 
-/// A folder that is gone when this is dropped.
+/// A temporary directory that is removed on drop.
 pub struct Scratch(PathBuf);
 
 impl Scratch {
-    /// An empty folder.
+    /// Creates an empty directory.
     pub fn new() -> Self {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        // What is synced there takes no time.
+        // Prefer tmpfs, where fsync is free.
         let memory = PathBuf::from("/dev/shm");
         let parent = if memory.is_dir() { memory } else { std::env::temp_dir() };
         let path = parent.join(format!("pycluster-test-{}-{number}", std::process::id()));
@@ -26,7 +26,7 @@ impl Scratch {
         Self(path)
     }
 
-    /// Its path.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.0
     }
@@ -34,7 +34,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // Who finds it later finds little.
+        // Best effort: a leftover directory is small.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }

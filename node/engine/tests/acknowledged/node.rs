@@ -1,4 +1,4 @@
-//! Engines in acknowledged mode without sockets. The test carries replies and the replication stream by hand.
+//! Socketless engines in acknowledged mode. The test delivers replies and the replication stream explicitly.
 
 use std::fs::File;
 
@@ -26,7 +26,7 @@ pub struct Node {
     pub core: Core,
 }
 
-/// A replication link: its client at each end, and how much of the stream it has carried.
+/// A replication link: the client at each end, and the stream offset delivered so far.
 pub struct Link {
     at_primary: ClientKey,
     at_replica: ClientKey,
@@ -34,7 +34,8 @@ pub struct Link {
 }
 
 impl Node {
-    /// An empty primary whose clock stands still. All nodes have the same hash seeds, so they iterate in the same order.
+    /// Creates an empty primary with a frozen clock. All nodes use the same hash seeds, so they iterate in
+    /// the same order.
     pub fn new(port: Port, seed: u64) -> Self {
         let now = Now { unix_us: 1_700_000_000_000_000, monotonic_us: 1 };
         let cluster = port == Port::Cluster;
@@ -68,7 +69,7 @@ impl Node {
         Self { core }
     }
 
-    /// Add a client. Its descriptor is never used.
+    /// Adds a client. Its file descriptor is never used.
     pub fn connect(&mut self) -> ClientKey {
         let server = &mut self.core.server;
         let id = server.clients.next_id();
@@ -80,7 +81,7 @@ impl Node {
         key
     }
 
-    /// Run a command, and do what the reactor does after a batch of requests.
+    /// Runs a command, followed by the work that the reactor does after a batch of requests.
     pub fn run(&mut self, key: ClientKey, words: &[impl AsRef<[u8]>]) {
         let args: Vec<Arg> = words.iter().map(|word| Arg::from(word.as_ref().to_vec())).collect();
         self.dispatch(key, Args::owned(&args));
@@ -109,7 +110,7 @@ impl Node {
         }
     }
 
-    /// Take the output that the client may be sent now.
+    /// Takes the output that may be sent to the client now.
     pub fn receive(&mut self, key: ClientKey) -> Vec<u8> {
         let client = self.core.server.clients.get_mut(key).expect("a client");
         let count = client.sendable_bytes();
@@ -120,7 +121,7 @@ impl Node {
         bytes
     }
 
-    /// Whether a reply to the client is deferred.
+    /// Returns true if the client has a deferred reply.
     pub fn defers(&self, key: ClientKey) -> bool {
         !self.core.server.clients.get(key).expect("a client").session.deferred.is_empty()
     }
@@ -129,7 +130,8 @@ impl Node {
         self.core.server.stream.log.end()
     }
 
-    /// Become the only in-sync replica of `primary`, by a full sync unless the histories allow a partial resync.
+    /// Becomes the only in-sync replica of `primary`, by a full sync unless the histories allow a partial
+    /// resync.
     pub fn follow(&mut self, primary: &mut Self) -> Link {
         let is_empty = self.offset() == 0;
         self.core.set_primary("there", 1);
@@ -166,7 +168,7 @@ impl Node {
 }
 
 impl Link {
-    /// Carry the rest of the stream to the replica, and its acknowledgement back.
+    /// Delivers the rest of the stream to the replica, and the replica's acknowledgement to the primary.
     pub fn catch_up(&mut self, primary: &mut Node, replica: &mut Node) {
         let bytes = primary.core.server.stream.log.pieces_from(self.position).collect::<Vec<_>>().concat();
         let (mut parser, mut at) = (Parser::default(), 0);

@@ -1,16 +1,18 @@
-//! Commands made of any bytes: the command table says which there are and which words they take, the bytes choose.
+//! Generates commands from arbitrary bytes. The command table provides the grammar, and the bytes make the
+//! choices.
 
 use pycluster_engine::command_table::CommandSpec;
 use pycluster_engine::commands::registry;
 
-/// A command as its words.
+/// A command as a list of arguments, starting with its name.
 pub type Command = Vec<Vec<u8>>;
 
-/// Arguments beyond those that a command's usage line names.
+/// Maximum number of arguments appended beyond those in the command's usage line.
 const EXTRA_ARGS_MAX: usize = 3;
 
 const KEYS: &[&[u8]] = &[b"a", b"b", b"c", b"{a}1", b"", b"k\r\n\x00\xff"];
-// Nothing between a million and the edges of 64 bits: as a count or an offset it would only cost time.
+// Values between a million and the 64-bit limits are avoided, because as counts or offsets they would only
+// waste time.
 const NUMBERS: &[&[u8]] = &[
     b"0",
     b"1",
@@ -34,7 +36,7 @@ const NUMBERS: &[&[u8]] = &[
     b"4102444800000",
 ];
 const SMALL_NUMBERS: &[&[u8]] = &[b"0", b"1", b"2", b"3", b"10", b"-1"];
-/// What the names of arguments that are numbers have in them.
+/// Substrings that mark an argument name as numeric.
 const NUMBER_NAMES: &[&str] = &[
     "count",
     "cursor",
@@ -79,28 +81,28 @@ const VALUES: &[&[u8]] = &[
     b"maxmemory-policy",
     b"0123456789012345678901234567890123456789012345678901234567890123456789",
 ];
-/// Names of what is in a collection, and ids of entries: few, so that commands find what others have put there.
+/// Collection members and stream ids. There are few, so that commands often find data from earlier commands.
 const MEMBERS: &[&[u8]] = &[b"x", b"y", b"12", b""];
 const IDS: &[&[u8]] = &[b"*", b">", b"0", b"0-1", b"1-1", b"1-*", b"5", b"$", b"-", b"+"];
 const LONG_VALUE_BYTES: usize = 40_000;
 
-/// Takes its decisions from bytes: the same bytes, the same decisions.
+/// A deterministic source of choices, driven by input bytes.
 pub struct Choices<'a> {
     bytes: &'a [u8],
 }
 
 impl<'a> Choices<'a> {
-    /// Decisions from these bytes; all that come after the last are the first of their kind.
+    /// Creates a source from `bytes`. Once they are exhausted, every choice is the first option.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { bytes }
     }
 
-    /// True while there are bytes left.
+    /// Returns true if input bytes remain.
     pub fn any_left(&self) -> bool {
         !self.bytes.is_empty()
     }
 
-    /// A number below `count`.
+    /// Chooses a number in `0..count`.
     pub fn below(&mut self, count: usize) -> usize {
         let two = [self.byte(), if count > 256 { self.byte() } else { 0 }];
         usize::from(u16::from_le_bytes(two)) % count.max(1)
@@ -112,21 +114,21 @@ impl<'a> Choices<'a> {
         *first
     }
 
-    /// One of these.
+    /// Chooses one element of `all`.
     pub fn of<T: Copy>(&mut self, all: &[T]) -> T {
         all[self.below(all.len())]
     }
 
-    /// A command of the table, right or wrong.
+    /// Generates a command from the command table, valid or not.
     pub fn command(&mut self) -> Command {
-        // Most of them on keys, so that they find what others have left there.
+        // Prefer commands with keys, so that they operate on data from earlier commands.
         let on_keys = self.below(4) > 0;
         let rows = registry().all().filter(|spec| !on_keys || !spec.key_specs.is_empty());
         let spec = self.of(&rows.collect::<Vec<&CommandSpec>>());
         self.command_of(spec)
     }
 
-    /// A form of this command, valid or not.
+    /// Generates an invocation of `spec`, valid or not.
     pub fn command_of(&mut self, spec: &CommandSpec) -> Command {
         let mut words: Command = spec.name.split('|').map(|word| word.as_bytes().to_vec()).collect();
         self.arguments(spec.usage, &mut words);
@@ -137,7 +139,8 @@ impl<'a> Choices<'a> {
         words
     }
 
-    /// Arguments by a usage line or a part of one: one of its alternatives, options now and then.
+    /// Generates arguments from a usage line or part of one. Picks one alternative and sometimes includes
+    /// optional parts.
     fn arguments(&mut self, usage: &str, words: &mut Command) {
         let alternatives = alternatives(usage);
         let mut rest = alternatives[self.below(alternatives.len())].trim_start();
@@ -160,7 +163,7 @@ impl<'a> Choices<'a> {
         }
     }
 
-    /// A word of a usage line; now and then another one, or none.
+    /// Generates the argument for one usage token. Occasionally substitutes a random value or omits it.
     fn word(&mut self, word: &str, words: &mut Command) {
         match self.below(24) {
             0 => words.push(self.value()),
@@ -170,7 +173,7 @@ impl<'a> Choices<'a> {
         }
     }
 
-    /// A value for the argument of this name.
+    /// Generates a plausible value for the argument called `name`.
     fn named(&mut self, name: &str) -> Vec<u8> {
         let is = |words: &[&str]| words.iter().any(|word| name.contains(word));
         if is(&["num"]) {
@@ -207,7 +210,7 @@ impl<'a> Choices<'a> {
     }
 }
 
-/// The parts of a usage line between `|` that stand in no brackets.
+/// Splits a usage line at each `|` outside brackets.
 fn alternatives(usage: &str) -> Vec<&str> {
     let mut depth = 0;
     usage
@@ -218,7 +221,7 @@ fn alternatives(usage: &str) -> Vec<&str> {
         .collect()
 }
 
-/// Where the bracket at the beginning is closed.
+/// Returns the index of the bracket that closes the one at the start of `text`.
 fn closing_bracket(text: &str) -> Option<usize> {
     let mut depth = 0;
     text.find(|letter: char| {

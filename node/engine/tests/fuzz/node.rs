@@ -1,6 +1,6 @@
-//! A whole engine over a loopback socket, turned by the thread that is also its client.
+//! A complete engine on a loopback socket, driven by the same thread that acts as its client.
 
-// Each test and each fuzzing target uses a part of this.
+// Each test and fuzz target uses only part of this module.
 #![allow(dead_code)]
 
 use std::io::{ErrorKind, Read, Write};
@@ -17,16 +17,17 @@ use pycluster_engine::server::Identity;
 use super::commands::{Choices, Command};
 use super::replies::first_value;
 
-/// Turns without a byte in either direction after which a client counts as one that waits.
+/// Number of event-loop iterations without traffic after which the client is considered blocked.
 const IDLE_TURNS: usize = 3;
 const TURN_US: u64 = 100;
-/// How long it may take until the engine lets a client go that has hung up: the first few turns, unless replies wait until
-/// a replica has what they confirm.
+/// Maximum time for the engine to remove a disconnected client. This normally takes a few iterations, or
+/// longer if replies are waiting for a replica's acknowledgement.
 const DISCONNECT_TIME_MAX: Duration = Duration::from_secs(20);
 const COMMANDS_MAX: usize = 40;
-/// What the last command of each exchange is to be answered with.
+/// The sentinel that the last command of each exchange echoes.
 const END: &str = "the end of the conversation";
-/// So that a single command can't make a value that costs seconds to go through, and a backlog is soon full.
+/// Small limits, so that no command can create a value that takes seconds to process, and the backlog fills
+/// quickly.
 const SETTINGS: &[(&str, &str)] = &[
     ("proto-max-bulk-len", "1048576"),
     ("databases", "16"),
@@ -34,7 +35,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("ack-timeout", "10"),
 ];
 
-/// Commands after which replies can't be counted: there are more than one, or none.
+/// Commands that prevent counting replies, because they can produce several or none.
 const UNCOUNTED: &[&str] = &[
     "client",
     "monitor",
@@ -48,26 +49,26 @@ const UNCOUNTED: &[&str] = &[
     "unsubscribe",
 ];
 
-/// An engine, its port, and a client of it.
+/// An engine with its port and one client.
 pub struct Node {
     engine: Engine,
     port: u16,
-    /// Where clients speak memcached's protocol.
+    /// The port that serves the memcached protocol.
     memcached_port: u16,
     client: Option<TcpStream>,
-    /// Where commands such as SAVE and BGREWRITEAOF leave their files.
+    /// The directory to which commands such as SAVE and BGREWRITEAOF write.
     directory: PathBuf,
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
-        // Who finds it later finds little.
+        // Best effort: a leftover directory is small.
         let _ = std::fs::remove_dir_all(&self.directory);
     }
 }
 
 impl Node {
-    /// An empty node alone, or a cluster's member that knows nobody.
+    /// Starts an empty standalone node, or a cluster node without a topology.
     pub fn start(cluster: bool) -> Self {
         let identity = Identity { node_id: "a".repeat(40), run_id: "b".repeat(40), cluster };
         static COUNT: AtomicUsize = AtomicUsize::new(0);
@@ -86,19 +87,22 @@ impl Node {
         Self { engine, port, memcached_port, client: None, directory }
     }
 
-    /// Send commands in one go and look at the replies; then all data is removed.
+    /// Pipelines the commands, checks the replies, and then removes all data.
     ///
     /// # Panics
-    /// The engine panics; a reply is no RESP; there are too many or too few; memory is not given back.
+    ///
+    /// Panics if the engine panics, a reply is not valid RESP, the number of replies is wrong, or memory is
+    /// leaked.
     pub fn check(&mut self, commands: &[Command], resp3: bool) {
         let hello = if resp3 { vec![words(&["HELLO", "3"])] } else { Vec::new() };
-        // RESET ends whatever the commands began: transactions, subscriptions, silence.
+        // RESET clears any state that the commands set up: transactions, subscriptions and suppressed
+        // replies.
         let end = [words(&["RESET"]), words(&["ECHO", END])];
         let all: Vec<&Command> = hello.iter().chain(commands).chain(&end).collect();
         let sent: Vec<u8> = all.iter().flat_map(|command| encode(command)).collect();
         let received = self.exchange(&sent);
         if commands.iter().any(is_sync) {
-            // What a replica is sent are no replies, and it stays one.
+            // The client is now a replica for good, and receives a replication stream instead of replies.
             self.client = None;
             return self.clean_up();
         }
@@ -113,10 +117,11 @@ impl Node {
         self.clean_up();
     }
 
-    /// Send bytes that may be no requests at all, and look at the replies.
+    /// Sends arbitrary bytes and checks the replies.
     ///
     /// # Panics
-    /// As [`Node::check`], but for the number of replies.
+    ///
+    /// As for [`Node::check`], except that the number of replies is not checked.
     pub fn check_bytes(&mut self, bytes: &[u8]) {
         let received = self.exchange(bytes);
         count_replies(&received.bytes);
@@ -124,10 +129,12 @@ impl Node {
         self.clean_up();
     }
 
-    /// The same for a client of memcached's protocol, whose answers are whole lines or binary frames.
+    /// Sends arbitrary bytes to the memcached port and checks that the output consists of complete lines or
+    /// binary frames.
     ///
     /// # Panics
-    /// As [`Node::check_bytes`].
+    ///
+    /// As for [`Node::check_bytes`].
     pub fn check_memcached(&mut self, bytes: &[u8]) {
         self.client = None;
         let port = std::mem::replace(&mut self.port, self.memcached_port);
@@ -143,10 +150,11 @@ impl Node {
         self.clean_up();
     }
 
-    /// Let the client hang up, and the engine notice.
+    /// Disconnects the client and runs the engine until it has removed the client.
     ///
     /// # Panics
-    /// It does not.
+    ///
+    /// Panics if the client is not removed in time.
     pub fn disconnect(&mut self) {
         self.client = None;
         let begun = Instant::now();
@@ -155,22 +163,22 @@ impl Node {
             if core.server.clients.is_empty() {
                 return;
             }
-            // One of the commands that it left behind may be a pause.
+            // One of the client's remaining commands may be CLIENT PAUSE.
             core.server.pauses.end_client_pause(&mut core.server.clients, &mut core.keyspace);
             self.turn();
         }
         panic!("a client that has hung up is still there");
     }
 
-    /// Remove all data and every setting and statistic that commands may have left.
+    /// Removes all data and resets the settings and statistics that commands may have changed.
     fn clean_up(&mut self) {
         let core = self.engine.core_mut();
         core.server.pauses.end_client_pause(&mut core.server.clients, &mut core.keyspace);
         if self.client.is_none() {
-            // What a client has sent before it hung up may still be run, and is to be over before the data is removed.
+            // Commands from a disconnected client may still run. They must finish before the data is removed.
             self.disconnect();
         }
-        // Users may have been given to nobody.
+        // ACL commands may have locked out every user.
         self.engine.core_mut().server.config.requirepass.clear();
         self.engine.load_users(b"", "").expect("no users are no error");
         let lines = [
@@ -188,7 +196,8 @@ impl Node {
         let commands: Vec<Vec<u8>> = commands.collect();
         let received = self.exchange(&commands.concat());
         if !received.ended {
-            // The client was one that waits, or that was sent away: a new one is not. What it had sent may be run yet.
+            // The client was blocked or closed, so use a new one. Its pending commands may still run, so wait
+            // for them first.
             self.disconnect();
             assert!(self.exchange(&commands.concat()).ended, "a new client is not served");
         }
@@ -198,7 +207,8 @@ impl Node {
         assert_eq!(keyspace.slab_bytes(), 0, "bytes of slabs are left without a key");
     }
 
-    /// Turn the engine once, and answer what it asks its process; whether it has asked.
+    /// Runs one event-loop iteration and answers control requests with an error. Returns true if there were
+    /// any.
     fn turn(&mut self) -> bool {
         let requests = self.engine.turn(TURN_US).expect("a turn");
         for request in &requests {
@@ -208,7 +218,8 @@ impl Node {
         !requests.is_empty()
     }
 
-    /// Send bytes and turn the engine until all is answered, the client is closed, or nothing happens any more.
+    /// Sends bytes and runs the engine until everything is answered, the client is closed, or the engine is
+    /// idle.
     fn exchange(&mut self, bytes: &[u8]) -> Received {
         let mut received = Received::default();
         let mut client = match self.client.take() {
@@ -216,7 +227,8 @@ impl Node {
             None => TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).expect("a connection"),
         };
         client.set_nonblocking(true).expect("a socket");
-        // Hanging up is then known at once: otherwise it would be behind bytes that a waiting client is not asked for.
+        // Close with a reset, which the engine sees immediately. A FIN would queue behind the unread bytes of
+        // a blocked client.
         rustix::net::sockopt::set_socket_linger(&client, Some(Duration::ZERO)).expect("a socket");
         let mut unsent = bytes;
         let mut buffer = vec![0; 64 << 10];
@@ -254,7 +266,7 @@ impl Node {
     }
 }
 
-/// Whether `bytes` are complete responses of memcached's binary protocol.
+/// Returns true if `bytes` consists of complete memcached binary responses.
 fn is_whole_frames(mut bytes: &[u8]) -> bool {
     while let Some((header @ [0x81, ..], rest)) = bytes.split_first_chunk::<24>() {
         let body_bytes = u32::from_be_bytes([header[8], header[9], header[10], header[11]]);
@@ -264,14 +276,14 @@ fn is_whole_frames(mut bytes: &[u8]) -> bool {
     bytes.is_empty()
 }
 
-/// What came back, and whether the last command was answered.
+/// The received bytes, and whether the last command was answered.
 #[derive(Default)]
 struct Received {
     bytes: Vec<u8>,
     ended: bool,
 }
 
-/// Commands that the bytes choose.
+/// Generates a list of commands from `choices`.
 pub fn commands_of(choices: &mut Choices<'_>) -> Vec<Command> {
     let mut commands = Vec::new();
     while choices.any_left() && commands.len() < COMMANDS_MAX {
@@ -280,7 +292,7 @@ pub fn commands_of(choices: &mut Choices<'_>) -> Vec<Command> {
     commands
 }
 
-/// Whether the command makes its client a replica.
+/// Returns true if the command turns its client into a replica.
 fn is_sync(command: &Command) -> bool {
     [&b"sync"[..], b"psync"].iter().any(|name| command[0].eq_ignore_ascii_case(name))
 }
@@ -299,7 +311,7 @@ fn encode(command: &Command) -> Vec<u8> {
     bytes
 }
 
-/// Number of values that are no pushes; the last may be cut short by a connection that was closed.
+/// Counts the replies, excluding push messages. The last one may be truncated if the connection was closed.
 fn count_replies(bytes: &[u8]) -> usize {
     let mut rest = bytes;
     let mut count = 0;

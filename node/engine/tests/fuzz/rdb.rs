@@ -1,6 +1,7 @@
-//! Any bytes as an RDB image: what becomes of them does not depend on the pieces they come in, and costs what came.
+//! Loads arbitrary bytes as an RDB snapshot. The result must not depend on chunking, and memory use must be
+//! proportional to the input size.
 
-// Each test and each fuzzing target uses a part of this.
+// Each test and fuzz target uses only part of this module.
 #![allow(dead_code)]
 
 use pycluster_engine::config::Config;
@@ -8,12 +9,13 @@ use pycluster_engine::keyspace::Keyspace;
 use pycluster_engine::memory::heap_bytes;
 use pycluster_engine::rdb::read::{Counts, LoadOptions, Loader, RdbError};
 
-/// Heap and slabs that an image may take whatever its size: databases' tables, a slab of each class, buffers.
+/// Fixed allowance for heap and slab memory: the tables of the databases, one slab per size class, and
+/// buffers.
 const BYTES_MIN: u64 = 64 << 20;
-/// What it may take for each of its bytes: they can be packed 88 times, and a structure takes more than its bytes.
+/// Memory allowance per input byte. The input can be compressed 88-fold, and data structures add overhead.
 const BYTES_PER_BYTE: u64 = 1_000;
 
-/// What an image was found to be.
+/// The result of loading a snapshot.
 #[derive(Debug, PartialEq)]
 pub struct Outcome {
     pub error: Option<RdbError>,
@@ -22,12 +24,12 @@ pub struct Outcome {
     pub bytes: u64,
 }
 
-/// How images are loaded here.
+/// Returns the load options that these tests use.
 pub fn options(expired_before_ms: i64) -> LoadOptions {
     LoadOptions::of(&Config::default(), expired_before_ms)
 }
 
-/// Load an image in pieces of the given sizes, over and over.
+/// Loads a snapshot in chunks, cycling through the given sizes.
 pub fn load(image: &[u8], pieces: &[usize], keyspace: &mut Keyspace) -> (Loader, Result<(), RdbError>) {
     let mut loader = Loader::new(options(1_000));
     let mut rest = image;
@@ -67,14 +69,15 @@ fn outcome(image: &[u8], pieces: &[usize]) -> Outcome {
     outcome
 }
 
-/// Load an image in pieces and in one.
+/// Loads a snapshot both at once and in chunks, and compares the results.
 ///
 /// # Panics
-/// Loading panics, takes too much memory or leaks some, or the pieces make a difference.
+///
+/// Panics if the loader panics, uses too much memory or leaks memory, or if the results differ.
 pub fn check(image: &[u8], pieces: &[usize]) -> Outcome {
     let whole = outcome(image, &[usize::MAX]);
     let pieced = outcome(image, pieces);
-    // Where an error is found depends on which bytes are looked at together, but not which.
+    // Chunking affects when an error is detected, but not which error is reported.
     assert_eq!(pieced, whole, "in pieces of {pieces:?}");
     whole
 }

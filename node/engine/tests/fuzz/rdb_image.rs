@@ -1,53 +1,55 @@
-//! RDB images made by hand, of all types and encodings, those included that no server writes any more.
+//! Hand-built RDB snapshots that cover all types and encodings, including legacy ones that no server writes
+//! any more.
 
-// Each test and each fuzzing target uses a part of this.
+// Each test and fuzz target uses only part of this module.
 #![allow(dead_code)]
 
 use pycluster_engine::rdb::crc64::Crc64;
 use pycluster_engine::rdb::opcode::{self, LengthBytes};
 
-/// An image being written.
+/// A builder for an RDB snapshot.
 #[derive(Clone, Debug)]
 pub struct Image(pub Vec<u8>);
 
 impl Image {
-    /// An image with a header such as `REDIS0011`.
+    /// Starts a snapshot with a header such as `REDIS0011`.
     pub fn new(header: &str) -> Self {
         Self(header.as_bytes().to_vec())
     }
 
-    /// Bytes as they are.
+    /// Appends raw bytes.
     pub fn raw(mut self, bytes: &[u8]) -> Self {
         self.0.extend_from_slice(bytes);
         self
     }
 
-    /// An opcode or a type.
+    /// Appends an opcode or a type byte.
     pub fn op(self, number: u8) -> Self {
         self.raw(&[number])
     }
 
-    /// A length or another number in that form.
+    /// Appends a number in RDB length encoding.
     pub fn length(self, length: u64) -> Self {
         self.raw(LengthBytes::new(length).as_bytes())
     }
 
-    /// A string.
+    /// Appends a length-prefixed string.
     pub fn text(self, text: impl AsRef<[u8]>) -> Self {
         self.length(text.as_ref().len() as u64).raw(text.as_ref())
     }
 
-    /// A type, a key and its value, which `write` writes.
+    /// Appends a type byte and a key, then calls `write` to append the value.
     pub fn record(self, number: u8, key: &str, write: impl FnOnce(Self) -> Self) -> Self {
         write(self.op(number).text(key))
     }
 
-    /// A key whose value is one string that holds a packed structure.
+    /// Appends a key whose value is a single string holding a packed structure.
     pub fn blob(self, number: u8, key: &str, blob: &[u8]) -> Self {
         self.record(number, key, |image| image.text(blob))
     }
 
-    /// A key whose value is a count of words, or of groups of `per_count` words.
+    /// Appends a key whose value is a count followed by strings. The count is the number of groups of
+    /// `per_count` strings.
     pub fn words(self, number: u8, key: &str, words: &[&str], per_count: usize) -> Self {
         self.record(number, key, |image| {
             let image = image.length((words.len() / per_count) as u64);
@@ -55,7 +57,7 @@ impl Image {
         })
     }
 
-    /// The end with its checksum.
+    /// Appends the EOF opcode and the checksum, and returns the bytes.
     pub fn end(self) -> Vec<u8> {
         let image = self.op(opcode::OP_EOF);
         let checksum = Crc64::of(&image.0);
@@ -63,18 +65,18 @@ impl Image {
     }
 }
 
-/// The integer whose canonical text a word is.
+/// Parses `word` if it is the canonical text of an integer.
 fn integer(word: &str) -> Option<i64> {
     word.parse::<i64>().ok().filter(|value| value.to_string() == word)
 }
 
-/// Bytes that an integer needs, of those that there is a form for.
+/// Returns the first of `widths`, in bytes, that can hold `value`.
 fn width(value: i64, widths: &[usize]) -> usize {
     let fits = |bytes: &&usize| value << (64 - 8 * **bytes) >> (64 - 8 * **bytes) == value;
     *widths.iter().find(fits).expect("eight bytes hold it")
 }
 
-/// A listpack of words.
+/// Encodes a listpack.
 pub fn listpack(words: &[&str]) -> Vec<u8> {
     let mut body = Vec::new();
     for word in words {
@@ -122,7 +124,7 @@ pub fn listpack(words: &[&str]) -> Vec<u8> {
     [&(body.len() as u32 + 7).to_le_bytes()[..], &count.to_le_bytes(), &body, &[0xff]].concat()
 }
 
-/// A ziplist of words.
+/// Encodes a ziplist.
 pub fn ziplist(words: &[&str]) -> Vec<u8> {
     let (mut body, mut previous, mut tail) = (Vec::new(), 0usize, 10usize);
     for word in words {
@@ -167,7 +169,7 @@ pub fn ziplist(words: &[&str]) -> Vec<u8> {
     [&length.to_le_bytes()[..], &(tail as u32).to_le_bytes(), &count.to_le_bytes(), &body, &[0xff]].concat()
 }
 
-/// A zipmap of names and values by turns, with some unused bytes behind each value.
+/// Encodes a zipmap from alternating names and values, with `unused` padding bytes after each value.
 pub fn zipmap(words: &[&str], unused: u8) -> Vec<u8> {
     let mut map = vec![u8::try_from(words.len() / 2).unwrap_or(254).min(254)];
     for (index, word) in words.iter().enumerate() {
@@ -188,7 +190,7 @@ pub fn zipmap(words: &[&str], unused: u8) -> Vec<u8> {
     map
 }
 
-/// A set of integers, which increase.
+/// Encodes an intset. `values` must be in ascending order.
 pub fn intset(values: &[i64]) -> Vec<u8> {
     let width = values.iter().map(|value| width(*value, &[2, 4, 8])).max().unwrap_or(2);
     let mut set = [(width as u32).to_le_bytes(), (values.len() as u32).to_le_bytes()].concat();
@@ -196,19 +198,19 @@ pub fn intset(values: &[i64]) -> Vec<u8> {
     set
 }
 
-/// The id of a stream's node.
+/// Encodes a stream id as in the key of a stream node.
 pub fn stream_id(ms: u64, seq: u64) -> Vec<u8> {
     [ms.to_be_bytes(), seq.to_be_bytes()].concat()
 }
 
-/// A stream of a version (1 to 5) with a group, a consumer and an entry that it has pending; from version 4 on with a
-/// producer, in version 5 with an entry that was given back.
+/// Appends a stream in format `version` (1 to 5) with a group, a consumer and one pending entry. Version 4
+/// adds a producer, and version 5 adds an entry released by XNACK.
 pub fn stream(image: Image, version: u8) -> Image {
     let node = listpack(&[
-        "2", "1", "1", "name", "0", // Living, deleted, the names in front.
-        "2", "0", "0", "value", "4", // 5-1, its name is the one in front.
+        "2", "1", "1", "name", "0", // Master entry: live count, deleted count, field names.
+        "2", "0", "0", "value", "4", // 5-1, with the master entry's field name.
         "3", "1", "0", "gone", "4", // 6-1, deleted.
-        "0", "2", "1", "1", "other", "thing", "6", // 7-2, with a name of its own.
+        "0", "2", "1", "1", "other", "thing", "6", // 7-2, with its own field name.
     ]);
     let numbers = [
         opcode::TYPE_STREAM,
@@ -247,7 +249,7 @@ pub fn stream(image: Image, version: u8) -> Image {
     })
 }
 
-/// An image of Redis 8.12 with what came after Redis 8.4.
+/// Builds a Redis 8.12 snapshot with the record types added after Redis 8.4.
 pub fn later_redis() -> Image {
     let image = Image::new("REDIS0017")
         .op(opcode::OP_REDIS_HASH_TEMPLATE)
@@ -274,7 +276,7 @@ pub fn later_redis() -> Image {
     stream(image, 5)
 }
 
-/// An image of Redis's with every record that one can have.
+/// Builds a Redis snapshot with every kind of record.
 pub fn redis() -> Image {
     let pairs = ["a", "1", "b", "two", "long", &"x".repeat(300), "-70000", "9223372036854775807"];
     let scores = ["a", "1", "b", "2.5", "c", "-inf"];
@@ -311,7 +313,7 @@ pub fn redis() -> Image {
         .length(3)
         .length(0)
         .words(opcode::TYPE_STRING, "", &[], 1);
-    // The record above has an empty key, and the count it was given is its value's length.
+    // The record above has an empty key, and its count of 0 serves as the length of its value.
     let image = image
         .record(opcode::TYPE_STRING, "text", |image| image.text("value"))
         .record(opcode::TYPE_STRING, "int8", |image| image.raw(&[opcode::STRING_INT8, 0x85]))
@@ -390,7 +392,7 @@ pub fn redis() -> Image {
     stream(image, 3)
 }
 
-/// An image of Valkey's with what is its own.
+/// Builds a Valkey snapshot with the Valkey-specific record types.
 pub fn valkey() -> Image {
     Image::new("VALKEY080").record(opcode::TYPE_HASH_FIELD_EXPIRY, "hash", |image| {
         let image = image.length(3).text("a").text("1").raw(&opcode::NO_EXPIRY.to_le_bytes());

@@ -1,31 +1,31 @@
-//! Images that are packed as a whole, as Valkey 9.2 does.
+//! Builds snapshots with whole-file LZ4 compression, as Valkey 9.2 writes them.
 
-// Each test uses a part of this.
+// Each test uses only part of this module.
 #![allow(dead_code)]
 
 use lz4_flex::block::{compress_into_with_dict, get_maximum_output_size};
 use twox_hash::XxHash32;
 
-/// Bytes of a block: several have to be there, and refer to one another.
+/// Block size in bytes. It is small so that a snapshot has several blocks that reference each other.
 const BLOCK_BYTES: usize = 1_500;
 
-/// How the blocks of a frame are packed.
+/// How the blocks of an LZ4 frame are compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blocks {
-    /// With what stands in those before.
+    /// Blocks may reference data in earlier blocks.
     Linked,
-    /// Each by itself, with a checksum.
+    /// Each block is independent and has a checksum.
     Alone,
-    /// Not at all.
+    /// Blocks are stored uncompressed.
     Plain,
 }
 
-/// An image in an LZ4 frame, with the words in front that say so.
+/// Wraps a snapshot in an LZ4 frame, preceded by Valkey's compression header.
 pub fn packed(image: &[u8], blocks: Blocks) -> Vec<u8> {
     let flags = match blocks {
         Blocks::Linked => 0b0100_0100,
         Blocks::Alone => 0b0111_0100,
-        // With the length of what is packed.
+        // The frame header includes the content size.
         Blocks::Plain => 0b0110_1100,
     };
     let mut head = vec![flags, 0x40];

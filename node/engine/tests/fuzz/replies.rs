@@ -1,9 +1,11 @@
-//! Reading replies, strictly: bytes that are no RESP value are an error.
+//! A strict reply parser that rejects anything that is not valid RESP.
 
-/// The first value of `bytes`: its length, and whether it is an out-of-band push; `None` if it is not whole.
+/// Returns the length of the first value in `bytes` and whether it is a push message, or `None` if it is
+/// incomplete.
 ///
 /// # Errors
-/// The bytes are no RESP value.
+///
+/// Returns an error if the bytes are not valid RESP.
 pub fn first_value(bytes: &[u8]) -> Result<Option<(usize, bool)>, String> {
     let mut at = 0;
     let is_push = bytes.first() == Some(&b'>');
@@ -33,7 +35,7 @@ pub fn first_value(bytes: &[u8]) -> Result<Option<(usize, bool)>, String> {
                     match bytes.get(end..end + 2) {
                         None => return Ok(None),
                         Some(b"\r\n") => at = end + 2,
-                        // An image, as SYNC is answered with: nothing stands behind it.
+                        // The snapshot that answers SYNC has no trailing CRLF.
                         Some(_) if bytes[at..].starts_with(b"REDIS0") => at = end,
                         Some(_) => return Err(format!("no line break behind {length} bytes")),
                     }

@@ -1,22 +1,23 @@
-//! Any bytes as a stream of requests: what they mean does not depend on the pieces they come in, and a claim costs
-//! no memory.
+//! Parses arbitrary bytes as a request stream. The result must not depend on chunking, and a declared length
+//! alone must not cause a large allocation.
 
 use pycluster_engine::resp::{Parser, Progress, ProtocolError, RequestLimits};
 
-/// What a parser may hold before the bytes that were promised have come: the beginning of one large bulk string, and
-/// room for some arguments.
+/// Fixed memory allowance of the parser: the initial buffer of one large bulk string, and space for a few
+/// arguments.
 const HELD_BYTES_MIN: usize = (1 << 20) + (8 << 10);
-/// What it may hold for each byte that came: a place in the list of arguments for every empty one (`$0`, two line
-/// breaks), in a list that doubles as it grows.
+/// Memory allowance per received byte. Each empty argument (`$0` and two CRLFs) takes a slot in a vector that
+/// doubles as it grows.
 const HELD_BYTES_PER_BYTE: usize = 16;
 
-/// The commands of a stream, and the error that ends it.
+/// The parsed commands, and the error that ended the stream, if any.
 type Parsed = (Vec<Vec<Vec<u8>>>, Option<ProtocolError>);
 
-/// Parse a stream in pieces of the given sizes, over and over, and in one piece.
+/// Parses a stream both at once and in chunks that cycle through the given sizes, and compares the results.
 ///
 /// # Panics
-/// The parser panics, holds more than it may, or the pieces make a difference.
+///
+/// Panics if the parser panics or uses too much memory, or if the results differ.
 pub fn check(stream: &[u8], pieces: &[usize]) {
     let limits = [
         RequestLimits::default(),
@@ -29,7 +30,7 @@ pub fn check(stream: &[u8], pieces: &[usize]) {
     }
 }
 
-/// Feed a parser as a connection does.
+/// Feeds a parser the way a connection does.
 fn parse(stream: &[u8], pieces: &[usize], limits: &RequestLimits) -> Parsed {
     let mut parser = Parser::default();
     let mut buffer: Vec<u8> = Vec::new();

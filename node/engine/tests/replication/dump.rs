@@ -1,4 +1,4 @@
-//! All that a keyspace holds, as text: two nodes that say the same have the same data.
+//! Renders a keyspace as text, so that the data of two nodes can be compared.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -9,8 +9,8 @@ use pycluster_engine::keyspace::{Collection, ValueType};
 
 use super::peer::Peer;
 
-/// All keys with their types, values and expiries, those of fields included, in an order that does not depend on tables.
-/// When consumers were seen is left out: that is each node's own.
+/// Returns all keys with their types, values and expiry times (including those of fields), in an order
+/// independent of the hash tables. Consumers' seen times are omitted, because they are local to each node.
 pub fn dump(peer: &mut Peer) -> BTreeMap<String, String> {
     let mut dumped = BTreeMap::new();
     for db in 0..peer.core.keyspace.database_count() {

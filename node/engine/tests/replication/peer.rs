@@ -1,4 +1,4 @@
-//! Nodes without sockets: a primary whose clients' commands are replicated, and a replica that runs them.
+//! Socketless test nodes: a primary that replicates its clients' commands, and a replica that applies them.
 
 use pycluster_engine::clients::{ClientKey, Session, SessionFlags, Transaction, Waiting};
 use pycluster_engine::clock::{Now, Rng};
@@ -11,14 +11,15 @@ use pycluster_engine::replication::Log;
 use pycluster_engine::resp::{Arg, Args, Parser, Progress, Protocol, Reply, RequestLimits};
 use pycluster_engine::server::{Core, Identity, Server};
 
-/// A node and the connection on which it is given commands.
+/// A node, and the session on which it runs commands.
 pub struct Peer {
     pub core: Core,
     session: Session,
 }
 
 impl Peer {
-    /// An empty node alone at this time, whose tables and lots are its own.
+    /// Creates an empty standalone node with the given time. `seed` determines its hash order and random
+    /// numbers.
     pub fn at(unix_ms: i64, seed: u64) -> Self {
         let now = Now { unix_us: unix_ms * 1_000, monotonic_us: 1 };
         let identity = Identity { node_id: "a".repeat(40), run_id: "b".repeat(40), cluster: false };
@@ -31,7 +32,7 @@ impl Peer {
         Self { core, session: session(now) }
     }
 
-    /// Have changes replicated.
+    /// Enables the replication stream.
     pub fn be_followed(mut self) -> Self {
         let Core { keyspace, server, .. } = &mut self.core;
         server.set_stream_wanted(keyspace, true);
@@ -39,21 +40,21 @@ impl Peer {
         self
     }
 
-    /// Run what is replicated, whatever the clock says.
+    /// Makes the node apply a primary's stream, ignoring expiry times.
     pub fn follow(mut self) -> Self {
         self.core.keyspace.expiry_mode = ExpiryMode::Ignore;
         self.session.flags.insert(SessionFlags::PRIMARY);
         self
     }
 
-    /// Run what another node sends whose slots are to be this one's.
+    /// Makes the node apply the stream of a slot import.
     pub fn import(mut self) -> Self {
         self.session.flags.insert(SessionFlags::SLOT_IMPORT);
         self.core.server.imports.add(self.session.key, 1);
         self
     }
 
-    /// Let time pass.
+    /// Advances the clock.
     pub fn wait_ms(&mut self, milliseconds: i64) {
         let mut now = self.core.server.now;
         now.unix_us += milliseconds * 1_000;
@@ -61,7 +62,7 @@ impl Peer {
         self.core.set_now(now);
     }
 
-    /// Run a client's command. One that would wait, for keys or for Python, gives up.
+    /// Runs a client command. A command that would block on keys or on Python is cancelled.
     pub fn run(&mut self, words: &[Vec<u8>]) {
         let args: Vec<Arg> = words.iter().map(|word| Arg::from(word.clone())).collect();
         self.run_args(Args::owned(&args));
@@ -79,7 +80,7 @@ impl Peer {
         dispatch::run(&mut self.core, &mut self.session, &mut reply, args, &prepared);
     }
 
-    /// Remove all that is over, as active expiry does in the end.
+    /// Removes all expired keys and fields, as active expiry eventually would.
     pub fn expire_all(&mut self) {
         let Core { keyspace, server, .. } = &mut self.core;
         let now_ms = server.now.unix_ms();
@@ -88,7 +89,7 @@ impl Peer {
         server.settle(keyspace);
     }
 
-    /// What was replicated since the last time.
+    /// Returns the bytes replicated since the last call.
     pub fn take_replicated(&mut self) -> Vec<u8> {
         let Core { keyspace, server, .. } = &mut self.core;
         server.settle(keyspace);
@@ -98,7 +99,7 @@ impl Peer {
         bytes
     }
 
-    /// The same, as commands with their words separated by spaces.
+    /// Returns the commands replicated since the last call, with their arguments separated by spaces.
     pub fn take_replicated_words(&mut self) -> Vec<String> {
         let bytes = self.take_replicated();
         let mut parser = Parser::default();
@@ -113,7 +114,7 @@ impl Peer {
         shown
     }
 
-    /// Run replicated commands; returns them, for a failure's message.
+    /// Applies replicated commands. Returns them as text, for failure messages.
     pub fn run_replicated(&mut self, bytes: &[u8]) -> Vec<String> {
         let mut parser = Parser::default();
         let (mut shown, mut at) = (Vec::new(), 0);
@@ -134,7 +135,7 @@ impl Peer {
         shown
     }
 
-    /// The words of the answer to a command that reads, leaving no trace.
+    /// Runs a read command without side effects and returns the elements of its reply.
     pub fn ask(&mut self, db: usize, words: &[&[u8]]) -> Vec<Vec<u8>> {
         let mut asking = session(self.core.server.now);
         asking.db = db;
@@ -149,7 +150,7 @@ impl Peer {
         strings_of(&bytes)
     }
 
-    /// Whether a transaction has begun.
+    /// Returns the open transaction, if any.
     pub fn transaction(&self) -> Option<&Transaction> {
         self.session.transaction.as_deref()
     }
@@ -160,7 +161,7 @@ fn session(now: Now) -> Session {
     Session::new(1, key, -1, "127.0.0.1:5000".to_owned(), "127.0.0.1:6379".to_owned(), now)
 }
 
-/// The bulk strings and integers of a reply, in order.
+/// Returns the bulk strings and integers of a reply, in order.
 fn strings_of(mut bytes: &[u8]) -> Vec<Vec<u8>> {
     let mut strings = Vec::new();
     while let Some(end) = bytes.windows(2).position(|pair| pair == b"\r\n") {

@@ -1,8 +1,9 @@
-//! Valid commands whose arguments often meet: those that are replicated in other words than they came in.
+//! Templates for valid commands that are rewritten for replication. Their arguments often overlap, so the
+//! commands interact.
 
 use super::commands::{Choices, Command};
 
-/// Words like `KEY` stand for one of several, see [`command`].
+/// Placeholders such as `KEY` are replaced with one of several values. See [`command`].
 const TEMPLATES: &[&str] = &[
     "SET str V EX TIME",
     "SET str V PX MS KEEPTTL",
@@ -123,7 +124,7 @@ const TEMPLATES: &[&str] = &[
 
 const KEYS: &[&[u8]] =
     &[b"str", b"other", b"dest", b"list", b"set", b"zset", b"hash", b"stream", b"w_x", b"w_y"];
-/// What Valkey says of a string that is `x`.
+/// Valkey's DUMP payload for the string `x`.
 const DUMPED: &[u8] = b"\x00\x01xP\x00\xed\xaaO\xce#\xba/$";
 const MEMBERS: &[&[u8]] = &[b"x", b"y", b"z"];
 const VALUES: &[&[u8]] = &[b"1", b"7", b"-3.5", b"text", b""];
@@ -131,7 +132,8 @@ const COUNTS: &[&[u8]] = &[b"1", b"2", b"3", b"5"];
 const SECONDS: &[&[u8]] = &[b"-1", b"0", b"1", b"2", b"100"];
 const MILLISECONDS: &[&[u8]] = &[b"0", b"1", b"30", b"800", b"2000", b"100000"];
 
-/// A command of one of the templates; `now_ms` is when it is run. Ids are those that XADD gives, about.
+/// Generates a command from a template, to be run at `now_ms`. Stream ids approximate those that XADD
+/// assigns.
 pub fn command(choices: &mut Choices<'_>, now_ms: i64, start_ms: i64) -> Command {
     let template = TEMPLATES[choices.below(TEMPLATES.len())];
     let mut word = |word: &str| match word {
