@@ -19,7 +19,7 @@ pub(crate) fn bootstrap(config: &Config) -> Result<(SocketAddr, Option<Vec<SlotR
     let name = format!("{}:{}", config.host, config.port);
     let failed = |source| RunError::Connect { address: name.clone(), source };
     let mut addresses = (config.host.as_str(), config.port).to_socket_addrs().map_err(failed)?;
-    let nowhere = || failed(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
+    let nowhere = || failed(io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no address"));
     let first = addresses.next().ok_or_else(nowhere)?;
     let mut attempt = TcpStream::connect_timeout(&first, START_TIMEOUT).map(|stream| (stream, first));
     for address in addresses {

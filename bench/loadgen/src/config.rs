@@ -174,7 +174,7 @@ impl Config {
             return Err(ConfigError::new("expire_s", "must be above 0"));
         }
         if self.protocol != Protocol::Redis && (self.topology != Topology::Single || !self.login.is_empty()) {
-            return Err(ConfigError::new("protocol", "of memcached is for one server without a login"));
+            return Err(ConfigError::new("protocol", "must be redis for a cluster or with authentication"));
         }
         in_range("lag_max_s", self.lag_max.as_secs(), 0, LAG_SECONDS_MAX)
     }
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn key_size_has_room_for_the_highest_key_number() {
+    fn key_size_must_fit_the_highest_key_number() {
         let mut config = Config::new("localhost", 6379);
         config.key_count = 1_000;
         config.key_size = 7;
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_that_are_no_number_are_refused() {
+    fn non_finite_and_non_positive_rates_are_rejected() {
         for rate_per_s in [f64::NAN, f64::INFINITY, 0.0, -1.0] {
             let config = Config { pace: Pace::Open { rate_per_s }, ..Config::new("localhost", 6379) };
             assert_eq!(config.check().map_err(|error| error.setting), Err("rate"));
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_needs_reads_or_writes() {
+    fn zero_reads_and_zero_writes_are_rejected() {
         let config = Config { reads: 0, writes: 0, ..Config::new("localhost", 6379) };
         assert_eq!(config.check().map_err(|error| error.setting), Err("reads"));
     }

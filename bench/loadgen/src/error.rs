@@ -25,8 +25,8 @@ impl fmt::Display for RunError {
         match self {
             Self::Config(error) => write!(f, "{error}"),
             Self::Connect { address, source } => write!(f, "cannot connect to {address}: {source}"),
-            Self::Login { address, answer } => write!(f, "{address} refuses the login: {answer}"),
-            Self::NoCluster { address, answer } => write!(f, "{address} is no cluster: {answer}"),
+            Self::Login { address, answer } => write!(f, "authentication with {address} failed: {answer}"),
+            Self::NoCluster { address, answer } => write!(f, "{address} is not a cluster node: {answer}"),
             Self::System(error) => write!(f, "{error}"),
         }
     }

@@ -272,16 +272,16 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_nobody_serves_has_no_owner() {
+    fn unassigned_slot_has_no_owner() {
         let mut fleet = Fleet::new(1);
         assert!(fleet.adopt(&[range(0, 5, 1)], ""));
         assert_eq!(fleet.owner(6), None);
-        assert!(!fleet.adopt(&[], ""), "an empty table is not taken over");
+        assert!(!fleet.adopt(&[], ""), "an empty slot table must be rejected");
         assert_eq!(fleet.owner(5), Some(0));
     }
 
     #[test]
-    fn an_empty_host_is_the_host_that_was_asked() {
+    fn empty_host_means_the_queried_host() {
         let mut fleet = Fleet::new(1);
         let first = fleet.endpoint("", 7, "127.0.0.1");
         assert_eq!(first, fleet.endpoint("127.0.0.1", 7, "::1"));
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_primary_gets_its_share_and_the_old_one_is_not_connected_again() {
+    fn new_primary_gets_connections_and_old_primary_is_not_reconnected() {
         let mut fleet = Fleet::new(4);
         assert!(fleet.adopt(&[range(0, 99, 1), range(100, 16_383, 2)], ""));
         assert!(fleet.adopt(&[range(0, 99, 3), range(100, 16_383, 2)], ""));
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn no_connection_takes_operations_before_it_is_up() {
+    fn only_established_connections_are_picked() {
         let mut fleet = Fleet::new(2);
         fleet.serve_single("127.0.0.1", "127.0.0.1:1".parse().unwrap());
         assert_eq!((fleet.pick(0, None), fleet.pick(0, Some(1))), (None, None));

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reply_is_found_only_when_it_is_whole() {
+    fn reply_is_found_only_when_complete() {
         for (whole, kind) in [
             (b"VALUE key:1 0 5\r\nab\r\nc\r\nEND\r\n".as_slice(), ReplyKind::Value),
             (b"VALUE key:1 0 0\r\n\r\nEND\r\n", ReplyKind::Value),
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_reply_is_an_error() {
+    fn malformed_reply_is_a_protocol_error() {
         assert_eq!(scan(b"+OK\r\n"), Err(ProtocolError::UnknownType(b'+')));
         assert_eq!(scan(b"VALUE key:1 0\r\n"), Err(ProtocolError::BadLength));
         assert_eq!(scan(b"VA 99999999999\r\n"), Err(ProtocolError::TooLong));

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_taken_before_it_is_due() {
+    fn operation_is_not_issued_before_it_is_due() {
         let mut schedule = Schedule::new(1_000.0, &config(Length::Ops(10)), 0);
         assert_eq!(schedule.take(0), Some(0));
         assert_eq!(schedule.take(999_999), None);
@@ -120,14 +120,14 @@ mod tests {
     }
 
     #[test]
-    fn a_late_driver_gets_every_operation_with_its_own_due_time() {
+    fn late_driver_gets_every_operation_with_its_scheduled_time() {
         let mut schedule = Schedule::new(1_000.0, &config(Length::Ops(10)), 0);
         let dues: Vec<u64> = std::iter::from_fn(|| schedule.take(3_500_000)).collect();
         assert_eq!(dues, [0, 1_000_000, 2_000_000, 3_000_000]);
     }
 
     #[test]
-    fn a_quota_of_operations_begins_after_the_warmup() {
+    fn operation_quota_starts_after_the_warmup() {
         let mut quota = Quota::new(&config(Length::Ops(20)), 0);
         assert_eq!(quota.take(16, SECOND_NS - 1), 16);
         assert_eq!(
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quota_of_time_ends_with_it() {
+    fn time_quota_ends_at_its_deadline() {
         let mut quota = Quota::new(&config(Length::Time(Duration::from_secs(2))), 0);
         assert_eq!(quota.take(16, 3 * SECOND_NS - 1), 16);
         assert_eq!(quota.take(16, 3 * SECOND_NS), 0);

@@ -74,7 +74,7 @@ fn run<'py>(
         length: match (ops, duration_s) {
             (Some(ops), None) => Length::Ops(ops),
             (None, Some(duration_s)) => Length::Time(seconds("duration_s", duration_s)?),
-            _ => return Err(PyValueError::new_err("give either ops or duration_s")),
+            _ => return Err(PyValueError::new_err("exactly one of ops and duration_s is required")),
         },
         warmup: seconds("warmup_s", warmup_s)?,
         key_count: keys,

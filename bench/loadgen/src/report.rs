@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn latency_counts_from_the_due_time_and_the_warmup_does_not_count() {
+    fn latency_is_measured_from_the_scheduled_time_and_excludes_the_warmup() {
         let mut recorder = Recorder::new(1_000_000);
         for (due_ns, answer_ns) in [(999_999, 9_000_000), (1_000_000, 6_000_000), (2_000_000, 3_000_000)] {
             let task = task(OpKind::Read, due_ns);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_and_writes_are_also_summed_up_apart() {
+    fn reads_and_writes_are_also_summarized_separately() {
         let mut recorder = Recorder::new(0);
         recorder.done(&task(OpKind::Read, 0), true, 1_000);
         recorder.done(&task(OpKind::Write, 0), false, 9_000);
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_of_error_are_bounded() {
+    fn number_of_error_kinds_is_bounded() {
         let mut recorder = Recorder::new(0);
         for number in 0..1_000 {
             recorder.failed(&task(OpKind::Read, 0), &format!("E{number}"));

@@ -38,7 +38,7 @@ impl fmt::Display for ProtocolError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::UnknownType(byte) => write!(f, "unknown reply type {byte:#04x}"),
-            Self::BadLength => f.write_str("reply length is no number"),
+            Self::BadLength => f.write_str("reply length is not a valid number"),
             Self::TooLong => write!(f, "reply is longer than {REPLY_BYTES_MAX} bytes"),
         }
     }
@@ -169,7 +169,7 @@ mod tests {
     const NESTED: &[u8] = b"*3\r\n:0\r\n*2\r\n$9\r\n127.0.0.1\r\n:7000\r\n$-1\r\n";
 
     #[test]
-    fn a_reply_is_found_only_when_it_is_whole() {
+    fn reply_is_found_only_when_complete() {
         for whole in
             [b"+OK\r\n".as_slice(), b":12\r\n", b"$5\r\nab\r\nc\r\n", b"$0\r\n\r\n", b"*0\r\n", NESTED]
         {
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn nulls_and_errors_are_told_apart() {
+    fn nulls_and_errors_are_distinguished() {
         let kind = |bytes| scan(bytes).unwrap().unwrap().kind;
         assert_eq!(kind(b"$-1\r\n"), ReplyKind::Nil);
         assert_eq!(kind(b"*-1\r\n"), ReplyKind::Nil);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_reply_is_an_error() {
+    fn malformed_reply_is_a_protocol_error() {
         assert_eq!(scan(b"HTTP/1.1 200\r\n"), Err(ProtocolError::UnknownType(b'H')));
         assert_eq!(scan(b"$x\r\n"), Err(ProtocolError::BadLength));
         assert_eq!(scan(b"$-2\r\n"), Err(ProtocolError::BadLength));
@@ -199,14 +199,14 @@ mod tests {
     }
 
     #[test]
-    fn parsing_keeps_the_content() {
+    fn parse_returns_the_reply_content() {
         let node = Value::Array(vec![Value::Text(b"127.0.0.1".to_vec()), Value::Integer(7000)]);
         assert_eq!(parse(NESTED), Some(Value::Array(vec![Value::Integer(0), node, Value::Nil])));
         assert_eq!(parse(b"-ERR no\r\n"), Some(Value::Error(b"ERR no".to_vec())));
     }
 
     #[test]
-    fn parsing_stops_at_its_depth() {
+    fn parse_rejects_excessive_nesting() {
         let deep = [b"*1\r\n".repeat(DEPTH_MAX + 1), b":1\r\n".to_vec()].concat();
         assert!(scan(&deep).unwrap().is_some());
         assert_eq!(parse(&deep), None);

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_name_their_primary() {
+    fn ranges_contain_their_primary_address() {
         let reply = Value::Array(vec![
             row(0, 99, Value::Text(b"127.0.0.1".to_vec()), 7000),
             row(100, 16_383, Value::Nil, 7001),
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_outside_the_slots_are_left_out() {
+    fn invalid_ranges_are_skipped() {
         let host = || Value::Text(b"h".to_vec());
         let rows = vec![
             row(0, 16_384, host(), 1),

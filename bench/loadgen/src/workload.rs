@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_redis_benchmarks_keys() {
+    fn keys_match_the_redis_benchmark_format() {
         let mut workload = Workload::new(&config());
         assert_eq!(workload.key(12), b"key:000000000012");
         assert_eq!(workload.key(999), b"key:000000000999");
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_with_expiry_is_one_whole_command() {
+    fn write_with_expiry_is_encoded_as_one_set_command() {
         let mut workload = Workload::new(&Config { value_size: 8, expire_s: Some(3600), ..config() });
         let mut out = Vec::new();
         workload.encode(Op { kind: OpKind::Write, key: 7 }, &mut out);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn memcached_gets_the_same_operations_in_its_own_words() {
+    fn memcached_protocols_encode_the_same_operations() {
         let written = |protocol, expire_s, kind| {
             let config = Config { value_size: 2, protocol, expire_s, ..config() };
             let mut out = Vec::new();
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_and_writes_come_in_their_proportion() {
+    fn reads_and_writes_follow_the_configured_ratio() {
         let mut workload = Workload::new(&config());
         let writes = (0..11_000).filter(|_| workload.next_op().kind == OpKind::Write).count();
         assert!((800..1_200).contains(&writes), "{writes} writes of 11000, about 1000 expected");
@@ -255,11 +255,14 @@ mod tests {
         let keys: Vec<u64> = (0..10_000).map(|_| workload.next_op().key).collect();
         assert!(keys.iter().all(|&key| key < 1_000));
         let first = keys.iter().filter(|&&key| key == 0).count();
-        assert!(first > 800, "the first of 1000 keys takes about an eighth, not {first} of 10000");
+        assert!(
+            first > 800,
+            "the first of 1000 keys should get about an eighth of the samples, but got {first} of 10000"
+        );
     }
 
     #[test]
-    fn sequential_keys_visit_every_key_before_any_again() {
+    fn sequential_keys_visit_every_key_before_repeating() {
         let mut workload =
             Workload::new(&Config { key_count: 3, key_order: KeyOrder::Sequential, ..config() });
         let keys: Vec<u64> = (0..5).map(|_| workload.next_op().key).collect();

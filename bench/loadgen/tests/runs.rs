@@ -105,7 +105,7 @@ fn misses_and_errors_are_counted_by_kind() {
 }
 
 #[test]
-fn a_stall_is_felt_by_every_operation_that_came_due_meanwhile() {
+fn server_stall_delays_every_operation_scheduled_during_it() {
     let count = AtomicU64::new(0);
     let port = serve(Arc::new(move |command| {
         if command[0] == "GET" && count.fetch_add(1, Ordering::Relaxed) == 100 {
@@ -133,7 +133,7 @@ fn a_server_that_never_answers_is_reported_as_saturated() {
 }
 
 #[test]
-fn a_lost_connection_is_counted_and_made_again() {
+fn lost_connection_is_counted_and_reestablished() {
     let count = AtomicU64::new(0);
     let port = serve(Arc::new(move |command| {
         let lose = command[0] == "GET" && count.fetch_add(1, Ordering::Relaxed) == 50;
@@ -147,7 +147,7 @@ fn a_lost_connection_is_counted_and_made_again() {
 }
 
 #[test]
-fn what_is_no_reply_ends_the_connection_only() {
+fn malformed_reply_closes_the_connection_but_the_run_continues() {
     let count = AtomicU64::new(0);
     let port = serve(Arc::new(move |command| {
         let garbage = command[0] == "GET" && count.fetch_add(1, Ordering::Relaxed) == 50;
@@ -195,7 +195,7 @@ fn moving_cluster(moved_at: u64) -> u16 {
 }
 
 #[test]
-fn moved_slots_are_followed_and_the_table_is_asked_for_again() {
+fn moved_redirect_is_followed_and_refreshes_the_slot_table() {
     for pipeline in [1, 8] {
         let report = run(&closed(moving_cluster(200), pipeline, 2_000)).unwrap();
         assert_eq!((report.ops, report.ops_done), (2_000, 2_000), "{report:?}");
@@ -207,7 +207,7 @@ fn moved_slots_are_followed_and_the_table_is_asked_for_again() {
 }
 
 #[test]
-fn redirects_that_go_round_are_given_up() {
+fn redirect_loop_fails_after_the_redirect_limit() {
     let own_port = Arc::new(AtomicU64::new(0));
     let to = Arc::clone(&own_port);
     let port = serve(Arc::new(move |command| {
@@ -223,7 +223,7 @@ fn redirects_that_go_round_are_given_up() {
 }
 
 #[test]
-fn a_run_against_nothing_is_an_error() {
+fn unreachable_server_or_missing_cluster_is_an_error() {
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     assert!(matches!(run(&closed(port, 1, 1)), Err(RunError::Connect { .. })));
     let alone = serve(Arc::new(|command| Some(answer(command))));

@@ -25,12 +25,13 @@ fn main() {
     println!("cargo:rerun-if-env-changed=PYCLUSTER_LUA_SOURCE");
     let original = source_dir();
     let edited = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR")).join("lua");
-    fs::create_dir_all(&edited).expect("cargo's folder can be written to");
-    for entry in fs::read_dir(&original).expect("the sources can be read") {
-        let path = entry.expect("the sources can be read").path();
-        let name = path.file_name().expect("it is a file").to_string_lossy().into_owned();
-        let text = fs::read_to_string(&path).expect("the sources are text");
-        fs::write(edited.join(&name), apply(&name, text)).expect("cargo's folder can be written to");
+    fs::create_dir_all(&edited).expect("OUT_DIR should be writable");
+    for entry in fs::read_dir(&original).expect("the Lua sources should be readable") {
+        let path = entry.expect("the Lua sources should be readable").path();
+        let name =
+            path.file_name().expect("a directory entry has a file name").to_string_lossy().into_owned();
+        let text = fs::read_to_string(&path).expect("the Lua sources should be readable UTF-8 text");
+        fs::write(edited.join(&name), apply(&name, text)).expect("OUT_DIR should be writable");
     }
     compile(&edited);
 }
@@ -40,7 +41,7 @@ fn main() {
 fn apply(file: &str, mut text: String) -> String {
     for Edit { old, new, times, .. } in EDITS.iter().filter(|edit| edit.file == file) {
         let found = text.matches(old).count();
-        assert_eq!(found, *times, "Lua's {file} is not the expected one, look at build/edits.rs: {old}");
+        assert_eq!(found, *times, "Lua's {file} does not match a patch in build/edits.rs: {old}");
         text = text.replace(old, new);
     }
     text
@@ -83,7 +84,7 @@ fn source_dir() -> PathBuf {
     );
     assert!(
         dir.join("lvm.c").exists(),
-        "the sources of Lua 5.1.5 are not in {}: set PYCLUSTER_LUA_SOURCE to their folder",
+        "the Lua 5.1.5 sources are not in {}: set PYCLUSTER_LUA_SOURCE to their directory",
         dir.display()
     );
     dir
@@ -101,7 +102,7 @@ fn place_of_panic(act: impl FnOnce() + panic::UnwindSafe) -> String {
     }));
     let panicked = panic::catch_unwind(act).is_err();
     panic::set_hook(usual);
-    assert!(panicked, "lua-src builds for unknown targets now");
-    let place = place.lock().expect("nobody holds it any more");
+    assert!(panicked, "lua-src no longer panics on an unknown target: set PYCLUSTER_LUA_SOURCE instead");
+    let place = place.lock().expect("the mutex should not be poisoned");
     place.clone()
 }

@@ -43,7 +43,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         for request in engine.turn(TURN_US)? {
             engine.reply(
                 request.id,
-                &ReplyValue::Error("ERR this node has no Python to answer that".to_owned()),
+                &ReplyValue::Error(
+                    "ERR this command needs the Python layer, which this example does not run".to_owned(),
+                ),
             )?;
         }
     }

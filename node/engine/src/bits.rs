@@ -166,7 +166,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn counting_and_finding_are_done_bit_by_bit((bytes, first, last) in bytes_and_range(), bit: bool) {
+        fn count_and_find_match_a_bit_by_bit_model((bytes, first, last) in bytes_and_range(), bit: bool) {
             let part = &bits(&bytes)[first as usize..=last as usize];
             prop_assert_eq!(count_between(&bytes, first, last), part.iter().filter(|bit| **bit).count() as u64);
             let found = part.iter().position(|other| *other == bit).map(|index| first + index as u64);
@@ -174,7 +174,7 @@ mod tests {
         }
 
         #[test]
-        fn a_field_is_written_where_it_is_read_and_nowhere_else(
+        fn field_round_trips_and_leaves_other_bits_unchanged(
             bytes in prop::collection::vec(any::<u8>(), 1..40),
             offset in 0..300u64,
             width in 1..=64u32,
@@ -194,7 +194,7 @@ mod tests {
         }
 
         #[test]
-        fn strings_are_combined_as_if_followed_by_zeros(
+        fn combine_pads_the_shorter_string_with_zeros(
             one in prop::collection::vec(any::<u8>(), 0..50),
             other in prop::collection::vec(any::<u8>(), 0..50),
         ) {

@@ -136,7 +136,7 @@ pub fn random_seeds() -> [u64; 4] {
 /// Fills `bytes` with cryptographically secure random bytes.
 pub fn random_bytes(bytes: &mut [u8]) {
     // Without randomness there are no secrets and no protection against hash flooding, so panic.
-    getrandom::fill(bytes).expect("the operating system gives random bytes");
+    getrandom::fill(bytes).expect("the operating system should provide random bytes");
 }
 
 #[cfg(test)]
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn generator_repeats_itself_for_a_seed_and_stays_below_the_bound() {
+    fn rng_is_deterministic_and_stays_below_the_bound() {
         let (mut a, mut b) = (Rng::from_seed(7), Rng::from_seed(7));
         for _ in 0..1_000 {
             let value = a.below(10);
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn ticks_convert_to_a_time_that_passed() {
+    fn ticks_convert_to_elapsed_microseconds() {
         let start = ticks();
         let start_us = monotonic_us();
         while monotonic_us() - start_us < 500 {}

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_is_room_for_as_many_clients_as_the_limit_leaves_beside_the_others() {
+    fn client_capacity_is_the_limit_minus_the_reserved_descriptors() {
         assert_eq!(room_in(None, 10_000), 10_000);
         assert_eq!(room_in(Some(20_000), 10_000), 10_000);
         assert_eq!(room_in(Some(1_024), 10_000), 896);
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_is_raised_as_far_as_it_may_be() {
+    fn descriptor_limit_is_raised_as_far_as_allowed() {
         let maximum = getrlimit(Resource::Nofile).maximum;
         let clients = maximum.map_or(2_000, |maximum| 2_000.min(maximum - OTHERS));
         assert_eq!(make_room_for(clients), clients);
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reserve_is_given_up_once() {
+    fn spare_descriptor_is_released_only_once() {
         let mut reserve = Reserve::default();
         assert!(!reserve.release());
         reserve.fill();

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_of_many_stars_takes_no_exponential_time() {
+    fn pattern_with_many_stars_does_not_take_exponential_time() {
         let pattern = b"*a".repeat(2_000);
         let mut text = vec![b'a'; 20_000];
         text.push(b'b');
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_matches_as_the_pattern_that_it_is() {
+    fn prefix_fast_path_agrees_with_the_general_matcher() {
         for text in ["a*", "*", "a", "", "a?*", "a\\*", "a*b", "a**", "[a]*"] {
             let pattern = Pattern::new(text.as_bytes());
             for name in ["", "a", "ab", "b", "a*", "aXb"] {

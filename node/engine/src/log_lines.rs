@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_given_once_and_the_latest_are_kept() {
+    fn take_returns_each_line_once_and_the_newest_are_retained() {
         for number in 0..=LINES_MAX {
             add(&format!("line {number} of this test"));
         }

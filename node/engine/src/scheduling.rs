@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_thread_that_asks_has_short_slices_and_it_stays_as_nice_as_it_was() {
+    fn short_time_slice_applies_only_to_the_caller_and_keeps_its_nice_value() {
         let asking = spawn(|| {
             let usual_ns = slice_ns();
             rustix::process::setpriority_process(None, 19).unwrap();

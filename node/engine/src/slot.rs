@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn crc16_by_eight_equals_crc16_bit_by_bit_at_every_length() {
+    fn crc16_slicing_by_8_matches_bitwise_crc16_at_every_length() {
         let bytes: Vec<u8> = (0..100u32).map(|i| (i.wrapping_mul(151) >> 2) as u8).collect();
         for length in 0..bytes.len() {
             assert_eq!(crc16(&bytes[..length]), crc16_bit_by_bit(&bytes[..length]), "length {length}");
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_of_slots_is_its_bitmap() {
+    fn slot_set_round_trips_through_its_bitmap() {
         let slots = [0, 9, 63, 64, 16_383].map(|index| SlotIndex::new(index).unwrap());
         let mut set: SlotSet = slots.into_iter().collect();
         let bitmap = set.to_bitmap();
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn sets_of_slots_are_compared() {
+    fn slot_sets_detect_subsets_and_intersections() {
         let set = |slots: &[u16]| slots.iter().filter_map(|slot| SlotIndex::new(*slot)).collect::<SlotSet>();
         assert!(set(&[1, 70]).is_subset_of(&set(&[1, 2, 70])));
         assert!(!set(&[1, 70]).is_subset_of(&set(&[1, 2])));

@@ -68,7 +68,7 @@ impl Node {
             server.clients.reserve(id);
         }
         let connect = |_| {
-            let (ours, theirs) = UnixStream::pair().expect("a pair of sockets");
+            let (ours, theirs) = UnixStream::pair().expect("socketpair should succeed");
             let id = server.clients.next_id();
             let key = server.clients.reserve(id);
             let address = format!("127.0.0.1:{}", 5_000 + id);

@@ -149,7 +149,7 @@ impl Shard {
             let (sent, expected) = (sent.escape_ascii().to_string(), expected.escape_ascii().to_string());
             assert!(
                 is_diagnostic || sent == expected,
-                "{}: {sent}, not {expected}, in {history:#?}",
+                "{}: got {sent}, expected {expected}, in {history:#?}",
                 shown(commands)
             );
         }
@@ -236,8 +236,8 @@ fn wrapped(command: Command, how: usize) -> Vec<Command> {
 }
 
 fn local_listener() -> (TcpListener, u16) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let port = listener.local_addr().expect("an address").port();
+    let listener = TcpListener::bind("127.0.0.1:0").expect("bind should succeed");
+    let port = listener.local_addr().expect("the listener has an address").port();
     (listener, port)
 }
 
@@ -296,7 +296,7 @@ fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
             let released = shard.fail_over(false, trial == index % 6);
             assert!(
                 released > 0 || spec.key_specs.is_empty(),
-                "{} has delayed the reads of all keys",
+                "{} deferred the reads of all keys",
                 spec.name
             );
         }
@@ -321,7 +321,7 @@ fn deferred_replies_are_sent_unchanged_once_the_replica_has_the_write() {
 }
 
 #[test]
-fn wait_does_not_vouch_for_a_write_that_a_failover_has_undone() {
+fn wait_does_not_confirm_a_write_lost_in_a_failover() {
     for wait in ["WAIT 1 0", "WAITAOF 0 0 0"] {
         let mut shard = Shard::new(Port::Plain);
         let (loser, reader) = (shard.primary.connect(), shard.primary.connect());

@@ -69,7 +69,7 @@ impl Node {
 }
 
 #[test]
-fn a_killed_client_is_closed_and_oneself_after_the_reply() {
+fn client_kill_closes_the_victim_and_a_self_kill_replies_first() {
     let mut node = Node::new(&[]);
     let (mut killer, mut victim) = (node.connect(), node.connect());
     node.expect(&mut killer, "CLIENT ID\r\n", ":1\r\n");
@@ -82,7 +82,7 @@ fn a_killed_client_is_closed_and_oneself_after_the_reply() {
 }
 
 #[test]
-fn clients_that_hang_up_together_are_closed_between_the_requests_of_others() {
+fn mass_disconnect_is_interleaved_with_other_clients_requests() {
     let mut node = Node::new(&[]);
     let mut other = node.connect();
     node.expect(&mut other, "PING\r\n", "+PONG\r\n");
@@ -95,7 +95,7 @@ fn clients_that_hang_up_together_are_closed_between_the_requests_of_others() {
     }
     drop(waiting);
     node.serve();
-    assert!(node.clients() > 100, "{} are left after one turn", node.clients());
+    assert!(node.clients() > 100, "only {} clients remain after one iteration", node.clients());
     // No disconnected client may pop the element.
     node.expect(&mut other, "RPUSH k v\r\nLLEN k\r\n", ":1\r\n:1\r\n");
     while node.clients() > 1 {
@@ -120,7 +120,7 @@ fn a_killed_client_runs_no_more_commands() {
 }
 
 #[test]
-fn others_are_served_between_a_clients_slow_commands() {
+fn other_clients_are_served_between_slow_pipelined_commands() {
     let mut node = Node::new(&[]);
     let (mut busy, mut other) = (node.connect(), node.connect());
     // Each BITCOUNT scans 50 MB.
@@ -129,12 +129,16 @@ fn others_are_served_between_a_clients_slow_commands() {
     other.write_all(b"PING\r\n").unwrap();
     assert_eq!(node.receive(&mut other, 7), "+PONG\r\n");
     let mut received = [0; 32];
-    assert_eq!(busy.read(&mut received).unwrap(), 4, "one reply before the others' turn");
+    assert_eq!(
+        busy.read(&mut received).unwrap(),
+        4,
+        "only one command should run before other clients are served"
+    );
     assert_eq!(node.receive(&mut busy, 28), ":1\r\n".repeat(7));
 }
 
 #[test]
-fn unpause_wakes_waiting_clients_at_once_and_in_their_order() {
+fn unpause_wakes_paused_clients_immediately_and_in_order() {
     // With one timer tick per second, a quick wakeup cannot come from the timer.
     let mut node = Node::new(&[("hz", "1")]);
     let (mut pauser, mut paused) = (node.connect(), node.connect());
@@ -148,7 +152,7 @@ fn unpause_wakes_waiting_clients_at_once_and_in_their_order() {
 }
 
 #[test]
-fn a_pause_ends_by_itself() {
+fn client_pause_expires_after_its_timeout() {
     let mut node = Node::new(&[]);
     let (mut pauser, mut paused) = (node.connect(), node.connect());
     let start = Instant::now();
@@ -158,7 +162,7 @@ fn a_pause_ends_by_itself() {
 }
 
 #[test]
-fn one_client_too_many_gets_an_error() {
+fn client_beyond_maxclients_gets_an_error() {
     let mut node = Node::new(&[("maxclients", "1")]);
     let mut first = node.connect();
     node.expect(&mut first, "PING\r\n", "+PONG\r\n");
@@ -171,7 +175,7 @@ fn one_client_too_many_gets_an_error() {
 }
 
 #[test]
-fn an_idle_client_is_closed_but_not_a_monitor() {
+fn idle_timeout_closes_normal_clients_but_not_monitors() {
     let mut node = Node::new(&[("timeout", "1"), ("hz", "100")]);
     let (mut idle, mut monitor) = (node.connect(), node.connect());
     node.expect(&mut monitor, "MONITOR\r\n", "+OK\r\n");
@@ -180,7 +184,7 @@ fn an_idle_client_is_closed_but_not_a_monitor() {
 }
 
 #[test]
-fn a_monitor_that_never_reads_is_cut_off_and_the_others_are_served_on() {
+fn monitor_that_never_reads_is_disconnected_without_affecting_other_clients() {
     let mut node = Node::new(&[("client-output-buffer-limit", "pubsub 1mb 0 0")]);
     let (mut monitor, mut other) = (node.connect(), node.connect());
     node.expect(&mut monitor, "MONITOR\r\n", "+OK\r\n");
@@ -197,7 +201,7 @@ fn a_monitor_that_never_reads_is_cut_off_and_the_others_are_served_on() {
 }
 
 #[test]
-fn a_client_over_its_hard_limit_is_closed() {
+fn client_over_the_hard_output_buffer_limit_is_closed() {
     let settings = [("client-output-buffer-limit", "normal 4mb 0 0"), ("client-output-pause-bytes", "1gb")];
     let mut node = Node::new(&settings);
     let (mut greedy, mut other) = (node.connect(), node.connect());
@@ -213,7 +217,7 @@ fn a_client_over_its_hard_limit_is_closed() {
 }
 
 #[test]
-fn the_password_is_asked_of_clients_that_come_while_it_is_set() {
+fn requirepass_makes_new_clients_authenticate() {
     let mut node = Node::new(&[("requirepass", "secret")]);
     let mut client = node.connect();
     node.expect(&mut client, "PING\r\n", "-NOAUTH Authentication required.\r\n");
@@ -221,7 +225,7 @@ fn the_password_is_asked_of_clients_that_come_while_it_is_set() {
 }
 
 #[test]
-fn a_large_value_that_arrives_across_a_wait_keeps_its_byte_order() {
+fn large_value_received_while_the_client_is_blocked_stays_in_order() {
     let value: String = (0..8_000).map(|number| format!("{number:05}")).collect();
     // Try every possible number of event-loop iterations before the rest of the value arrives.
     for turns in 1..5 {
@@ -238,6 +242,6 @@ fn a_large_value_that_arrives_across_a_wait_keeps_its_byte_order() {
         let rest = format!("{}\r\nGET k\r\n", &value[21_000..]);
         let expected = format!("*2\r\n$4\r\nlist\r\n$1\r\nx\r\n+OK\r\n$40000\r\n{value}\r\n");
         client.write_all(rest.as_bytes()).unwrap();
-        assert!(node.receive(&mut client, expected.len()) == expected, "after {turns} turns");
+        assert!(node.receive(&mut client, expected.len()) == expected, "after {turns} iterations");
     }
 }

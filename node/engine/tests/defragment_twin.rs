@@ -92,7 +92,7 @@ fn check(bytes: &[u8], every: usize) -> u64 {
 }
 
 #[test]
-fn parts_of_large_collections_are_moved() {
+fn defragmentation_relocates_the_parts_of_large_collections() {
     // This covers records, list nodes, index nodes and table arrays.
     assert!(check(&[0; 40], 1) > 1_000);
 }
@@ -100,7 +100,7 @@ fn parts_of_large_collections_are_moved() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 12, ..ProptestConfig::default() })]
     #[test]
-    fn who_moves_its_keys_has_the_same_data(bytes in prop::collection::vec(any::<u8>(), 1..3_000), every in 1..8usize) {
+    fn defragmentation_does_not_change_the_data(bytes in prop::collection::vec(any::<u8>(), 1..3_000), every in 1..8usize) {
         check(&bytes, every);
     }
 }

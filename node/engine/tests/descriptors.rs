@@ -10,7 +10,7 @@ use pycluster_engine::server::Identity;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 #[test]
-fn a_client_for_whom_there_is_no_descriptor_gets_an_error() {
+fn client_gets_an_error_when_file_descriptors_run_out() {
     let identity = Identity { node_id: "a".repeat(40), run_id: "b".repeat(40), cluster: false };
     let mut engine = Engine::new::<&str>(identity, []).unwrap();
     let port = engine.listen("127.0.0.1", 0).unwrap();

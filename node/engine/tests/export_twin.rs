@@ -132,7 +132,7 @@ fn check(bytes: &[u8], hours_apart: i64) {
             let Core { keyspace, server, .. } = &mut source.core;
             server.settle(keyspace);
             server.write_exported(keyspace, 1 + choices.below(3_000));
-            conversation.push("    (a step)".to_owned());
+            conversation.push("    (export step)".to_owned());
             continue;
         }
         let command = next_command(&mut choices, now_ms);
@@ -146,7 +146,7 @@ fn check(bytes: &[u8], hours_apart: i64) {
     source.expire_all();
     acknowledge_deleted(&mut source);
     let sent = transfer(&mut source, &mut target);
-    assert_eq!(target.core.keyspace.total_len(), 0, "what is on its way is hidden");
+    assert_eq!(target.core.keyspace.total_len(), 0, "keys that are being imported must be hidden");
     set_owner(&mut target, 1, 1);
     let story = || {
         let sent = sent.iter().map(|line| format!("    -> {}", &line[..line.len().min(200)]));
@@ -167,7 +167,7 @@ proptest! {
         ..ProptestConfig::default()
     })]
     #[test]
-    fn slots_that_change_while_they_are_sent_arrive_as_they_are(
+    fn slots_modified_during_migration_arrive_identical(
         bytes in prop::collection::vec(any::<u8>(), 1..8_000),
         hours_apart in -50i64..50,
     ) {

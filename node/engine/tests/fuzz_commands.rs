@@ -17,7 +17,7 @@ use node::{Node, commands_of};
 proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 2_000, ..ProptestConfig::default() })]
     #[test]
-    fn any_commands_are_answered_in_form_and_leave_nothing_behind(
+    fn arbitrary_commands_get_well_formed_replies_and_leak_nothing(
         bytes in prop::collection::vec(any::<u8>(), 1..400),
         resp3: bool,
         cluster in prop::bool::weighted(0.2),
@@ -83,7 +83,7 @@ const WORDS: &[&str] = &[
 
 proptest! {
     #[test]
-    fn any_lines_of_memcacheds_protocol_are_answered_and_leave_nothing_behind(
+    fn arbitrary_memcached_lines_get_complete_replies_and_leak_nothing(
         words in prop::collection::vec(prop::sample::select(WORDS), 1..100),
     ) {
         thread_local! {

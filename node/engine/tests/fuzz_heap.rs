@@ -25,7 +25,7 @@ const SLACK_BYTES: u64 = 256 << 10;
 
 // This must be the only test in this file, because concurrent tests would also allocate.
 #[test]
-fn the_heap_does_not_grow_however_many_commands_run() {
+fn heap_does_not_grow_with_the_number_of_commands() {
     let mut node = Node::start(false);
     let mut random = 0x9e37_79b9_7f4a_7c15_u64;
     let mut rounds = |count: usize| {
@@ -48,5 +48,5 @@ fn the_heap_does_not_grow_however_many_commands_run() {
     };
     let settled = lowest_after(ROUNDS_TO_SETTLE);
     let at_the_end = lowest_after(ROUNDS);
-    assert!(at_the_end <= settled + SLACK_BYTES, "{settled} bytes became {at_the_end}");
+    assert!(at_the_end <= settled + SLACK_BYTES, "the heap grew from {settled} to {at_the_end} bytes");
 }

@@ -61,7 +61,7 @@ fn pieces() -> impl Strategy<Value = Vec<usize>> {
 }
 
 #[test]
-fn images_with_everything_load_whole_in_any_pieces() {
+fn snapshots_with_all_record_types_load_with_any_chunk_size() {
     let images = [(redis(), 31, 1), (later_redis(), 4, 0), (valkey(), 1, 0)];
     for (image, keys, expired) in images {
         let image = image.end();
@@ -73,11 +73,11 @@ fn images_with_everything_load_whole_in_any_pieces() {
 }
 
 #[test]
-fn an_image_that_is_cut_is_found_to_be() {
+fn truncated_snapshot_is_detected() {
     let image = redis().end();
     for length in (0..image.len()).step_by(61) {
         let outcome = rdb::check(&image[..length], &[usize::MAX]);
-        let error = outcome.error.expect("it is cut");
+        let error = outcome.error.expect("a truncated snapshot should fail to load");
         assert_eq!((error.reason, error.offset), (Reason::Truncated, length as u64));
     }
 }
@@ -85,7 +85,7 @@ fn an_image_that_is_cut_is_found_to_be() {
 proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 10_000, ..ProptestConfig::default() })]
     #[test]
-    fn any_change_to_an_image_is_found_or_does_no_harm(
+    fn corrupt_snapshot_is_rejected_or_loads_safely(
         image in prop::sample::select(vec![redis, redis, redis, later_redis, valkey]),
         is_packed in prop::bool::weighted(0.1),
         changes in prop::collection::vec((any::<prop::sample::Index>(), mutation()), 1..4),
@@ -100,7 +100,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_behind_a_header_do_no_harm(
+    fn arbitrary_bytes_after_a_header_are_handled_safely(
         bytes in prop::collection::vec(any::<u8>(), 0..300),
         number in 0..37u8,
         pieces in pieces(),

@@ -52,7 +52,7 @@ fn fragment() -> impl Strategy<Value = Fragment> {
 proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 10_000, ..ProptestConfig::default() })]
     #[test]
-    fn any_bytes_mean_the_same_in_any_pieces_and_cost_what_came(
+    fn parsing_is_independent_of_chunking_and_uses_bounded_memory(
         fragments in prop::collection::vec(fragment(), 1..12),
         pieces in prop::collection::vec(prop_oneof![4 => 1usize..8, 2 => 1usize..40_000], 1..8),
     ) {

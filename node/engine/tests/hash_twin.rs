@@ -197,7 +197,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn a_hash_holds_what_a_map_holds(operations in prop::collection::vec(operations(), 1..150)) {
+    fn hash_matches_the_map_model(operations in prop::collection::vec(operations(), 1..150)) {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
         let mut twin = Twin::new();
         let mut now_ms = 0;
@@ -214,7 +214,7 @@ proptest! {
     }
 
     #[test]
-    fn a_small_hash_keeps_the_order_in_which_fields_came(
+    fn packed_hash_preserves_insertion_order(
         operations in prop::collection::vec((0..20u8, prop::option::of(prop::collection::vec(any::<u8>(), 0..5))), 0..60)
     ) {
         let mut hash = PackedHash::new();
@@ -247,7 +247,7 @@ proptest! {
 /// The target from issue 3: at most 60 bytes of overhead per hash, in addition to its key, field names and
 /// values.
 #[test]
-fn a_hash_of_ten_fields_takes_less_than_sixty_bytes_beside_its_own() {
+fn ten_field_hash_has_less_than_60_bytes_of_overhead() {
     let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
     let mut payload = 0;
     let hashes = 20_000;
@@ -259,12 +259,12 @@ fn a_hash_of_ten_fields_takes_less_than_sixty_bytes_beside_its_own() {
         payload += name.len();
         for field in 0..10 {
             let (name, value) = (format!("field:{field}"), format!("value:{number}"));
-            let Form::Packed(hash) = edit.form() else { panic!("ten fields stay packed") };
+            let Form::Packed(hash) = edit.form() else { panic!("a hash of ten fields should stay packed") };
             hash.put(name.as_bytes(), value.as_bytes(), &LIMITS);
             payload += name.len() + value.len();
         }
         assert!(!edit.finish());
     }
     let overhead = (keyspace.slab_bytes() as f64 - payload as f64) / f64::from(hashes);
-    assert!(overhead < 60.0, "{overhead} bytes a hash");
+    assert!(overhead < 60.0, "{overhead} bytes of overhead per hash");
 }

@@ -108,7 +108,8 @@ fn apply(keys: &mut Keys<'_>, twin: &mut Twin, operation: &Operation) {
             let is_int = matches!(keys.peek(&hashed).map(EntryRef::value), Some(Value::Int(_)));
             assert_eq!(keys.set_int_in_place(&hashed, *value), is_int);
             if is_int {
-                twin.get_mut(&key).expect("both have it").0 = value.to_string().into_bytes();
+                twin.get_mut(&key).expect("the model should have the key too").0 =
+                    value.to_string().into_bytes();
             }
         }
         Operation::Append { key, value } => {
@@ -167,7 +168,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn keyspace_holds_what_a_map_with_deadlines_holds(operations in prop::collection::vec(operations(), 1..120)) {
+    fn keyspace_matches_the_map_model_with_expiry(operations in prop::collection::vec(operations(), 1..120)) {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 2);
         let empty_bytes = keyspace.slab_bytes();
         let mut twin = Twin::new();
@@ -181,7 +182,7 @@ proptest! {
             apply(&mut keys, &mut twin, operation);
             for (key, (value, expiry)) in &twin {
                 let hashed = keys.key(key);
-                let entry = keys.read(&hashed).expect("a key of the twin is there");
+                let entry = keys.read(&hashed).expect("every key in the model should exist");
                 prop_assert_eq!(entry.key(), &key[..]);
                 prop_assert_eq!(text(entry.value()), value.clone());
                 prop_assert_eq!(entry.expiry_ms(), *expiry);

@@ -127,7 +127,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn a_list_holds_what_a_vector_holds(
+    fn list_matches_the_vector_model(
         operations in prop::collection::vec(operations(), 1..60),
         setting in prop::sample::select(vec![-2i64, -1, 1, 3, 20]),
     ) {
@@ -144,7 +144,7 @@ proptest! {
 }
 
 #[test]
-fn a_long_list_is_found_into_and_cut_anywhere() {
+fn long_list_supports_indexing_insertion_and_removal_anywhere() {
     let mut slabs = SlabAllocator::new();
     let mut list = List::of(&mut slabs, &[], 0);
     list.prepare_to_grow(Fill::new(2), 1_000_000, 1_000);

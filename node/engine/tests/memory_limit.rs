@@ -101,7 +101,7 @@ impl Node {
 }
 
 #[test]
-fn what_an_image_holds_is_no_reason_to_evict() {
+fn snapshot_buffers_do_not_cause_evictions() {
     let mut node = Node::new();
     for index in 0..8_000 {
         node.set(&format!("key:{index}"), "");
@@ -124,7 +124,7 @@ fn what_an_image_holds_is_no_reason_to_evict() {
 }
 
 #[test]
-fn every_evicting_policy_keeps_the_limit_and_evicts_no_more_than_it_has_to() {
+fn every_eviction_policy_enforces_the_limit_without_over_evicting() {
     for policy in Policy::ALL.into_iter().filter(|policy| *policy != Policy::NoEviction) {
         let mut node = Node::new();
         let limit = node.limit(policy, 2_000);
@@ -144,7 +144,7 @@ fn every_evicting_policy_keeps_the_limit_and_evicts_no_more_than_it_has_to() {
 }
 
 #[test]
-fn volatile_policies_evict_keys_with_an_expiry_only_and_fail_without_any() {
+fn volatile_policies_evict_only_keys_with_a_ttl_and_return_oom_when_none_remain() {
     for policy in Policy::ALL.into_iter().filter(|policy| policy.is_volatile_only()) {
         let mut node = Node::new();
         node.limit(policy, 1_000);
@@ -163,7 +163,7 @@ fn volatile_policies_evict_keys_with_an_expiry_only_and_fail_without_any() {
 }
 
 #[test]
-fn without_eviction_commands_that_add_fail_and_others_are_served() {
+fn noeviction_rejects_growing_writes_and_serves_other_commands() {
     let mut node = Node::new();
     node.limit(Policy::NoEviction, 100);
     let stored = (0..200).take_while(|index| node.set(&format!("key:{index}"), "") == "+OK\r\n").count();
@@ -179,7 +179,7 @@ fn without_eviction_commands_that_add_fail_and_others_are_served() {
 }
 
 #[test]
-fn the_longest_unused_keys_go_first() {
+fn lru_evicts_the_least_recently_used_keys_first() {
     let mut node = Node::new();
     node.limit(Policy::AllKeysLru, 1_000);
     for index in 0..900 {
@@ -200,7 +200,7 @@ fn the_longest_unused_keys_go_first() {
 }
 
 #[test]
-fn the_least_used_keys_go_first() {
+fn lfu_evicts_the_least_frequently_used_keys_first() {
     let mut node = Node::new();
     node.limit(Policy::AllKeysLfu, 1_000);
     for index in 0..900 {
@@ -217,7 +217,7 @@ fn the_least_used_keys_go_first() {
 }
 
 #[test]
-fn the_keys_that_expire_next_go_first() {
+fn volatile_ttl_evicts_the_keys_closest_to_expiry_first() {
     let mut node = Node::new();
     node.limit(Policy::VolatileTtl, 1_000);
     for index in 0..900 {
@@ -231,7 +231,7 @@ fn the_keys_that_expire_next_go_first() {
 }
 
 #[test]
-fn new_policies_keep_what_is_used_beside_keys_that_are_asked_for_once() {
+fn s3fifo_and_wtinylfu_keep_hot_keys_despite_one_hit_wonders() {
     for policy in [Policy::AllKeysS3Fifo, Policy::AllKeysWTinyLfu] {
         let mut node = Node::new();
         node.limit(policy, 1_000);
@@ -250,7 +250,7 @@ fn new_policies_keep_what_is_used_beside_keys_that_are_asked_for_once() {
 }
 
 #[test]
-fn the_policy_changes_while_the_cache_is_full() {
+fn eviction_policy_can_change_while_the_cache_is_full() {
     let mut node = Node::new();
     let limit = node.limit(Policy::AllKeysLru, 1_000);
     let mut stored = 0;
@@ -271,7 +271,7 @@ fn the_policy_changes_while_the_cache_is_full() {
 }
 
 #[test]
-fn the_longest_unchanged_keys_go_first_however_often_they_are_read() {
+fn lrm_evicts_the_least_recently_modified_keys_regardless_of_reads() {
     let mut node = Node::new();
     node.limit(Policy::AllKeysLrm, 1_000);
     for index in 0..900 {
@@ -293,7 +293,7 @@ fn the_longest_unchanged_keys_go_first_however_often_they_are_read() {
 }
 
 #[test]
-fn what_was_flushed_makes_room_before_any_key_has_to_go() {
+fn lazily_flushed_memory_is_reclaimed_before_any_key_is_evicted() {
     let mut node = Node::new();
     let limit = node.limit(Policy::AllKeysLru, 1_000);
     for index in 0..900 {
@@ -308,7 +308,7 @@ fn what_was_flushed_makes_room_before_any_key_has_to_go() {
 }
 
 #[test]
-fn a_limit_far_below_what_is_in_use_is_reached_in_slices() {
+fn much_lower_limit_is_reached_by_incremental_eviction() {
     let mut node = Node::new();
     for index in 0..20_000 {
         node.set(&format!("key:{index}"), "");

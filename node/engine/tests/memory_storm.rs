@@ -147,14 +147,14 @@ impl Server {
 }
 
 #[test]
-fn large_values_find_room_in_a_cache_of_small_ones() {
+fn large_values_evict_small_keys_without_exceeding_the_limit() {
     let mut server = Server::new("allkeys-random");
     server.storm(1, 60, MIB);
     assert!(server.over() <= OVER_MAX, "{}", server.over());
 }
 
 #[test]
-fn a_hundred_clients_write_at_once_and_none_is_refused() {
+fn hundred_concurrent_writers_get_no_oom_errors() {
     let mut server = Server::new("allkeys-lru");
     server.storm(100, 2, 400_000);
     assert!(server.over() <= OVER_MAX, "{}", server.over());
@@ -163,7 +163,7 @@ fn a_hundred_clients_write_at_once_and_none_is_refused() {
 }
 
 #[test]
-fn a_limit_that_is_lowered_is_reached_while_clients_write() {
+fn lowered_limit_is_reached_while_clients_write() {
     let mut server = Server::new("allkeys-lru");
     let limit = server.used_bytes() / 2;
     server.limit(limit);
@@ -247,7 +247,7 @@ fn mset(count: usize) -> Vec<Word<'static>> {
 }
 
 #[test]
-fn what_fits_only_if_most_others_go_is_refused_and_evicts_nothing() {
+fn write_needing_most_of_the_cache_is_rejected_instead_of_evicting() {
     let mut server = Server::new("allkeys-lru");
     // This request counts as used memory too, so allocate it before setting the limit.
     let pairs = mset(server.used_bytes() as usize * 6 / 100_000);
@@ -276,7 +276,11 @@ fn what_fits_only_if_most_others_go_is_refused_and_evicts_nothing() {
     for request in [&two[..], &pairs] {
         assert_eq!(client.ask(&mut server, &[request]), OUT_OF_MEMORY);
     }
-    assert!(server.evicted() - before < keys * 2 / 3, "{} of {keys}", server.evicted() - before);
+    assert!(
+        server.evicted() - before < keys * 2 / 3,
+        "{} of {keys} keys were evicted",
+        server.evicted() - before
+    );
     // Large values grow by 1 MB at a time, which is 1% of this limit.
     assert!(server.over() <= 2.0 * OVER_MAX, "{}", server.over());
     let reply = client.ask(&mut server, &[&[Text("EVAL"), Text(&script), Text("0")]]);
@@ -286,7 +290,7 @@ fn what_fits_only_if_most_others_go_is_refused_and_evicts_nothing() {
 }
 
 #[test]
-fn a_transaction_has_no_more_evicted_than_a_command_may() {
+fn transaction_has_the_same_eviction_cap_as_a_single_command() {
     let mut server = Server::new("allkeys-lru");
     let mut client = Client::new(&server);
     let limit = server.engine.core_mut().server.config.maxmemory as usize;
@@ -303,7 +307,7 @@ fn a_transaction_has_no_more_evicted_than_a_command_may() {
 }
 
 #[test]
-fn what_a_transaction_makes_from_little_is_summed_up() {
+fn allocations_of_small_commands_are_summed_across_a_transaction() {
     let mut server = Server::new("allkeys-lru");
     let mut client = Client::new(&server);
     let length = server.engine.core_mut().server.config.maxmemory * 3 / 10;
@@ -314,7 +318,7 @@ fn what_a_transaction_makes_from_little_is_summed_up() {
 }
 
 #[test]
-fn what_would_not_fit_beside_protected_keys_evicts_nothing() {
+fn write_that_cannot_fit_alongside_protected_keys_evicts_nothing() {
     let mut server = Server::new("allkeys-lru");
     let mut client = Client::new(&server);
     // Protect the keys of all but one of the 20 clients that filled the cache.
@@ -329,7 +333,7 @@ fn what_would_not_fit_beside_protected_keys_evicts_nothing() {
 }
 
 #[test]
-fn what_is_free_may_be_filled_at_once_and_no_value_grows_beyond_it() {
+fn one_value_may_fill_free_memory_but_not_grow_beyond_it() {
     let mut server = Server::new("allkeys-lru");
     let mut client = Client::new(&server);
     assert_eq!(client.ask(&mut server, &[&[Text("FLUSHALL"), Text("SYNC")]]), "+OK\r\n");
@@ -345,7 +349,7 @@ fn what_is_free_may_be_filled_at_once_and_no_value_grows_beyond_it() {
 }
 
 #[test]
-fn a_save_of_a_full_cache_evicts_nothing_to_speak_of() {
+fn bgsave_of_a_full_cache_evicts_few_keys() {
     let mut server = Server::new("allkeys-lru");
     let before = server.evicted();
     let mut client = TcpStream::connect(("127.0.0.1", server.port)).unwrap();

@@ -46,7 +46,10 @@ impl Port {
             assert!(start.elapsed() < PATIENCE, "{:?}", String::from_utf8_lossy(&received[..count]));
             self.serve();
             match client.read(&mut received[count..]) {
-                Ok(0) => panic!("it ended after {:?}", String::from_utf8_lossy(&received[..count])),
+                Ok(0) => panic!(
+                    "the connection was closed after {:?}",
+                    String::from_utf8_lossy(&received[..count])
+                ),
                 Ok(length) => count += length,
                 Err(error) => assert_eq!(error.kind(), ErrorKind::WouldBlock),
             }
@@ -67,7 +70,7 @@ fn has_ended(client: &mut TcpStream) -> bool {
 }
 
 #[test]
-fn who_comes_while_nobody_accepts_is_served_by_the_next_owner() {
+fn client_connecting_while_no_node_accepts_is_served_by_the_next_primary() {
     let mut port = Port::new();
     let mut client = port.connect("PING\r\n");
     port.serve();
@@ -78,7 +81,7 @@ fn who_comes_while_nobody_accepts_is_served_by_the_next_owner() {
 }
 
 #[test]
-fn an_owner_that_leaves_answers_all_that_it_has_received() {
+fn draining_primary_answers_every_request_it_has_received() {
     let mut port = Port::new();
     port.nodes[0].open_plain_port().unwrap();
     let mut waiting = port.connect("PING\r\nBLPOP none 0\r\nECHO a\r\n");
@@ -107,7 +110,7 @@ fn an_owner_that_leaves_answers_all_that_it_has_received() {
 }
 
 #[test]
-fn an_owner_answers_what_stands_behind_a_long_pipeline_before_it_parts() {
+fn draining_primary_finishes_a_long_pipeline_before_closing_the_client() {
     const GETS: usize = 8_000;
     let mut port = Port::new();
     port.nodes[0].open_plain_port().unwrap();
@@ -121,7 +124,7 @@ fn an_owner_answers_what_stands_behind_a_long_pipeline_before_it_parts() {
 }
 
 #[test]
-fn who_comes_by_another_host_is_a_client_of_the_plain_port() {
+fn relayed_client_becomes_a_plain_port_client() {
     let mut port = Port::new();
     let own_ports = port.nodes.each_mut().map(|node| {
         node.join_charter();
@@ -156,7 +159,7 @@ fn who_comes_by_another_host_is_a_client_of_the_plain_port() {
 }
 
 #[test]
-fn a_transaction_that_has_begun_is_finished_before_its_client_goes() {
+fn open_transaction_completes_before_its_client_is_drained() {
     let mut port = Port::new();
     port.nodes[0].open_plain_port().unwrap();
     let mut client = port.connect("MULTI\r\n");
@@ -170,7 +173,7 @@ fn a_transaction_that_has_begun_is_finished_before_its_client_goes() {
 }
 
 #[test]
-fn who_is_left_when_another_node_has_the_data_is_closed_unanswered() {
+fn closing_the_plain_port_disconnects_the_remaining_clients() {
     let mut port = Port::new();
     port.nodes[0].open_plain_port().unwrap();
     let mut client = port.connect("PING\r\n");

@@ -63,7 +63,7 @@ fn error_of(image: &[u8]) -> String {
 }
 
 #[test]
-fn values_of_every_age_are_what_they_were() {
+fn values_in_current_and_legacy_encodings_load_correctly() {
     let begun = Instant::now();
     let mut engine = engine();
     load(&mut engine, &redis().end());
@@ -109,7 +109,7 @@ fn values_of_every_age_are_what_they_were() {
 }
 
 #[test]
-fn values_of_later_servers_are_read_as_far_as_there_are_such_types() {
+fn newer_servers_values_load_unless_their_type_is_unsupported() {
     let mut engine = engine();
     load(&mut engine, &later_redis().end());
     for (command, reply) in [
@@ -136,7 +136,7 @@ fn values_of_later_servers_are_read_as_far_as_there_are_such_types() {
 }
 
 #[test]
-fn payloads_of_later_servers_are_restored() {
+fn restore_accepts_payloads_from_newer_servers() {
     let names = |image: Image| image.length(opcode::FIELDS_PACKED).text(listpack(&["a", "name"]));
     let plain = |image: Image| image.length(opcode::FIELDS_PLAIN).length(2).text("a").text("name");
     let values = listpack(&["3", "1", "two"]);
@@ -163,7 +163,7 @@ fn payloads_of_later_servers_are_restored() {
 }
 
 #[test]
-fn a_packed_image_is_the_image_that_is_in_it() {
+fn compressed_snapshot_loads_like_the_uncompressed_one() {
     let image = redis().end();
     for blocks in [Blocks::Linked, Blocks::Alone, Blocks::Plain] {
         let packed = packed(&image, blocks);
@@ -176,13 +176,13 @@ fn a_packed_image_is_the_image_that_is_in_it() {
         assert_eq!((found.version, found.has_checksum, found.damage), (12, true, None));
         assert_eq!((found.total_bytes, found.good_bytes), (packed.len() as u64, packed.len() as u64));
         for length in (0..packed.len()).step_by(37) {
-            assert!(report(&packed[..length]).damage.is_some(), "cut at {length}");
+            assert!(report(&packed[..length]).damage.is_some(), "truncated at {length}");
             let mut wrong = packed.clone();
             wrong[length] ^= 1;
             // Within a run of identical bytes, a changed LZ4 match offset can produce the same output.
             let found = report(&wrong);
             let is_the_same = found.has_checksum && found.counts == report(&image).counts;
-            assert!(found.damage.is_some() || is_the_same, "changed at {length}");
+            assert!(found.damage.is_some() || is_the_same, "bit flipped at {length}");
         }
         let followed = report(&[&packed[..], b"*1\r\n"].concat());
         assert!(followed.is_followed && followed.good_bytes == packed.len() as u64);
@@ -194,7 +194,7 @@ fn a_packed_image_is_the_image_that_is_in_it() {
 }
 
 #[test]
-fn encodings_follow_from_kind_and_limits() {
+fn loaded_encoding_depends_on_the_stored_type_and_the_limits() {
     let mut engine = engine();
     load(&mut engine, &redis().end());
     let many: Vec<String> = (0..1_200).map(|index| format!("word{index}")).collect();
@@ -239,7 +239,7 @@ fn encodings_follow_from_kind_and_limits() {
 }
 
 #[test]
-fn errors_name_their_offset() {
+fn load_errors_include_the_offset() {
     let header = || Image::new("REDIS0011");
     let key = |image: Image| image.record(opcode::TYPE_STRING, "key", |image| image.text("value"));
     let mut wrong = key(header()).end();
@@ -281,7 +281,7 @@ fn errors_name_their_offset() {
 }
 
 #[test]
-fn a_report_counts_what_is_there_up_to_the_damage() {
+fn check_report_counts_the_records_before_the_corruption() {
     let image = redis().end();
     let report = |bytes: &[u8]| check(bytes, LoadOptions::of(&Config::default(), 0), 1_000).unwrap();
     let whole = report(&image);
@@ -295,19 +295,19 @@ fn a_report_counts_what_is_there_up_to_the_damage() {
 }
 
 #[test]
-fn an_image_that_was_cut_anywhere_is_not_whole() {
+fn snapshot_truncated_at_any_offset_is_reported_as_corrupt() {
     let image = Image::new("REDIS0011")
         .record(opcode::TYPE_STRING, "key", |image| image.text("value"))
         .words(opcode::TYPE_HASH, "hash", &["a", "1", "b", "2"], 2)
         .end();
     for length in 0..image.len() {
         let report = check(&image[..length], LoadOptions::of(&Config::default(), 0), 1_000).unwrap();
-        assert!(report.damage.is_some(), "cut at {length}");
+        assert!(report.damage.is_some(), "truncated at {length}");
     }
 }
 
 #[test]
-fn clients_get_loading_errors_until_a_file_is_loaded_and_a_damaged_one_is_an_error() {
+fn file_is_served_after_loading_and_a_corrupt_file_is_an_error() {
     let folder = std::env::temp_dir().join(format!("pycluster-rdb-read-{}", std::process::id()));
     std::fs::create_dir_all(&folder).unwrap();
     let path = folder.join("dump.rdb");
@@ -345,6 +345,6 @@ fn clients_get_loading_errors_until_a_file_is_loaded_and_a_damaged_one_is_an_err
     assert!(matches!(error, EngineError::Load(_)));
     let text = error.to_string();
     assert!(text.contains("dump.rdb: the image ends too early at offset"), "{text}");
-    assert!(node.is_loading(), "nothing of it is to be seen");
+    assert!(node.is_loading(), "partially loaded data must not be visible");
     std::fs::remove_dir_all(&folder).unwrap();
 }

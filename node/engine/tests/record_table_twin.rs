@@ -102,7 +102,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn a_table_holds_what_a_map_holds(operations in prop::collection::vec(operations(), 1..3_000)) {
+    fn table_matches_the_map_model(operations in prop::collection::vec(operations(), 1..3_000)) {
         let mut slabs = SlabAllocator::new();
         let mut table = RecordTable::<FieldRecord>::new(&KeyHasher::new([1, 2, 3, 4]));
         let mut twin = Twin::new();
@@ -136,7 +136,7 @@ proptest! {
     }
 
     #[test]
-    fn a_scan_meets_every_member_that_stays(
+    fn scan_returns_every_member_present_for_its_whole_duration(
         stays in prop::collection::btree_set(0..20_000u32, 1..1_500),
         changes in prop::collection::vec((0..20_000u32, any::<bool>()), 0..4_000),
         count in 1..50usize,
@@ -172,7 +172,7 @@ proptest! {
 
 /// The target from issue 3: at most 20 bytes of overhead per set member.
 #[test]
-fn a_million_members_take_less_than_twenty_bytes_each_beside_their_own() {
+fn million_members_have_less_than_20_bytes_of_overhead_each() {
     let mut slabs = SlabAllocator::new();
     let mut table = RecordTable::<MemberRecord>::new(&KeyHasher::new([1, 2, 3, 4]));
     let mut payload = 0;
@@ -182,6 +182,6 @@ fn a_million_members_take_less_than_twenty_bytes_each_beside_their_own() {
         table.insert(&mut slabs, member.as_bytes());
     }
     let overhead = (table.memory_bytes() - payload) as f64 / 1e6;
-    assert!(overhead < 20.0, "{overhead} bytes a member");
+    assert!(overhead < 20.0, "{overhead} bytes of overhead per member");
     assert!(table.free_step(&mut slabs, usize::MAX));
 }

@@ -105,7 +105,7 @@ fn check(bytes: &[u8], hours_apart: i64, at_once: bool) {
 }
 
 #[test]
-fn what_valkey_tells_alone_is_done_as_well() {
+fn replica_applies_command_forms_that_only_valkey_replicates() {
     let mut replica = Peer::at(START_MS, 7).follow();
     for id in 1..5 {
         replica.run_replicated(format!("XADD s {id}-0 f v\r\n").as_bytes());
@@ -119,7 +119,7 @@ fn what_valkey_tells_alone_is_done_as_well() {
 }
 
 #[test]
-fn a_key_may_have_the_name_of_an_option() {
+fn key_named_like_an_option_replicates_correctly() {
     let mut primary = Peer::at(START_MS, 1).be_followed();
     let mut replica = Peer::at(START_MS, 7).follow();
     for line in [
@@ -137,7 +137,7 @@ fn a_key_may_have_the_name_of_an_option() {
 }
 
 #[test]
-fn a_hash_is_restored_with_fields_that_are_over_and_go_at_the_same_time() {
+fn restored_hash_with_expired_fields_is_identical_on_the_replica() {
     let mut primary = Peer::at(START_MS, 1).be_followed();
     let mut replica = Peer::at(START_MS + 3_600_000, 7).follow();
     let words = |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>();
@@ -161,7 +161,7 @@ fn a_hash_is_restored_with_fields_that_are_over_and_go_at_the_same_time() {
 proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 4_000, ..ProptestConfig::default() })]
     #[test]
-    fn who_applies_the_stream_has_the_same_data(
+    fn replica_that_applies_the_stream_has_the_same_data(
         bytes in prop::collection::vec(any::<u8>(), 1..8_000),
         hours_apart in -50i64..50,
         at_once: bool,

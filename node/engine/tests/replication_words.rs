@@ -39,7 +39,7 @@ fn with_time(word: &str) -> String {
 }
 
 #[test]
-fn times_are_replicated_as_they_are_on_the_clock() {
+fn relative_expiry_times_are_replicated_as_absolute_timestamps() {
     expect_replicated(&[
         ("SET k v EX 100", "SET k v PXAT @100000"),
         ("SET k v EXAT 99999999999", "SET k v PXAT 99999999999000"),
@@ -86,7 +86,7 @@ fn times_are_replicated_as_they_are_on_the_clock() {
 }
 
 #[test]
-fn sums_of_decimals_are_replicated_as_they_are_here() {
+fn floating_point_results_are_replicated_by_value() {
     expect_replicated(&[
         ("INCRBYFLOAT f 1.5", "SET f 1.5 KEEPTTL"),
         ("INCR i", "INCR i"),
@@ -100,7 +100,7 @@ fn sums_of_decimals_are_replicated_as_they_are_here() {
 }
 
 #[test]
-fn blocked_commands_are_replicated_as_what_they_took() {
+fn blocking_commands_are_replicated_as_their_non_blocking_forms() {
     expect_replicated(&[
         ("RPUSH l a b c d e f g h", "RPUSH l a b c d e f g h"),
         ("LMPOP 2 nosuch l LEFT COUNT 2", "LPOP l 2"),
@@ -119,7 +119,7 @@ fn blocked_commands_are_replicated_as_what_they_took() {
 }
 
 #[test]
-fn entries_are_deleted_in_words_that_every_server_knows() {
+fn stream_deletions_are_replicated_as_portable_commands() {
     expect_replicated(&[
         ("XADD s 1-0 a b", "XADD s 1-0 a b"),
         ("XADD s 2-0 a b", "XADD s 2-0 a b"),
@@ -143,7 +143,7 @@ fn entries_are_deleted_in_words_that_every_server_knows() {
 }
 
 #[test]
-fn entries_that_groups_have_a_say_in_are_trimmed_in_words_that_every_server_knows() {
+fn group_aware_stream_trimming_is_replicated_as_portable_commands() {
     expect_replicated(&[
         ("XADD s KEEPREF 1-0 a b", "XADD s 1-0 a b"),
         ("XADD s 2-0 a b", "XADD s 2-0 a b"),
@@ -168,7 +168,7 @@ fn entries_that_groups_have_a_say_in_are_trimmed_in_words_that_every_server_know
 }
 
 #[test]
-fn what_only_redis_8_knows_is_replicated_by_its_result() {
+fn redis_8_only_operations_are_replicated_by_their_result() {
     expect_replicated(&[
         ("SET a ab", "SET a ab"),
         ("SET b b", "SET b b"),
@@ -184,7 +184,7 @@ fn what_only_redis_8_knows_is_replicated_by_its_result() {
 }
 
 #[test]
-fn random_choices_are_replicated_as_they_fell() {
+fn nondeterministic_commands_are_replicated_by_their_effects() {
     expect_replicated(&[
         ("SADD s a", "SADD s a"),
         ("SPOP s", "SREM s a"),
@@ -200,7 +200,7 @@ fn random_choices_are_replicated_as_they_fell() {
 }
 
 #[test]
-fn fields_are_replicated_with_their_times_and_only_those_that_changed() {
+fn hash_field_expiry_replicates_absolute_times_and_only_changed_fields() {
     expect_replicated(&[
         ("HSET h a 1 b 2 c 3 d 4", "HSET h a 1 b 2 c 3 d 4"),
         ("HSETNX h e 5", "HSETNX h e 5"),
@@ -241,7 +241,7 @@ fn fields_are_replicated_with_their_times_and_only_those_that_changed() {
 }
 
 #[test]
-fn entries_are_replicated_with_their_ids_and_trimmed_exactly() {
+fn stream_entries_are_replicated_with_explicit_ids_and_exact_trimming() {
     expect_replicated(&[
         ("XADD s * a 1", "XADD s @0-0 a 1"),
         ("XADD s * a 1", "XADD s @0-1 a 1"),
@@ -261,7 +261,7 @@ fn entries_are_replicated_with_their_ids_and_trimmed_exactly() {
 }
 
 #[test]
-fn deliveries_are_replicated_with_their_times() {
+fn stream_deliveries_are_replicated_with_their_timestamps() {
     expect_replicated(&[
         ("XADD s 1-0 a 1", "XADD s 1-0 a 1"),
         ("XADD s 2-0 a 1", "XADD s 2-0 a 1"),

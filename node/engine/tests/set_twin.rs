@@ -132,7 +132,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn a_set_holds_what_a_tree_holds(operations in operations()) {
+    fn set_matches_the_btreeset_model(operations in operations()) {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
         let mut keys = Keys::new(&mut keyspace, 0, 0, true);
         let mut twin = BTreeSet::new();
@@ -147,7 +147,7 @@ proptest! {
     }
 
     #[test]
-    fn a_set_of_integers_turns_into_an_integer_set(
+    fn set_of_only_integers_converts_to_an_intset(
         numbers in prop::collection::btree_set(any::<i64>(), 1..900), other in any::<bool>()
     ) {
         let mut slabs = SlabAllocator::new();
@@ -176,7 +176,7 @@ proptest! {
     }
 
     #[test]
-    fn members_taken_by_rank_are_gone_and_the_others_stay_in_order(
+    fn take_ranks_removes_the_chosen_members_and_keeps_the_rest_in_order(
         numbers in prop::collection::btree_set(0..500i64, 1..60), text in any::<bool>(), picked in any::<u64>()
     ) {
         let mut set = PackedSet::new(if text { SetEncoding::ListPack } else { SetEncoding::IntSet });

@@ -156,7 +156,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(80))]
 
     #[test]
-    fn a_sorted_set_holds_what_an_ordered_map_holds(operations in prop::collection::vec(operations(), 1..60)) {
+    fn sorted_set_matches_the_map_model(operations in prop::collection::vec(operations(), 1..60)) {
         let mut pair = Pair::new();
         for operation in operations {
             pair.apply(operation);
@@ -167,7 +167,7 @@ proptest! {
 }
 
 #[test]
-fn members_of_one_score_are_found_by_their_names() {
+fn members_with_equal_scores_are_ranked_lexicographically() {
     let mut pair = Pair::new();
     (0..2_000).for_each(|member| pair.add(member, 1.0));
     let ordered = pair.ordered();
@@ -181,7 +181,7 @@ fn members_of_one_score_are_found_by_their_names() {
 }
 
 #[test]
-fn a_large_set_takes_little_memory_in_any_order_of_insertion_and_gives_it_back() {
+fn large_sorted_set_is_compact_in_any_insertion_order_and_frees_its_memory() {
     let hasher = KeyHasher::new([1, 2, 3, 4]);
     let count = 200_000u64;
     for multiplier in [1, 0x9e37_79b9_7f4a_7c15] {
@@ -193,7 +193,7 @@ fn a_large_set_takes_little_memory_in_any_order_of_insertion_and_gives_it_back()
         }
         // Subtract the member's own ten bytes.
         let overhead = set.memory_bytes() as u64 / count - 10;
-        assert!(overhead <= 38, "{overhead} bytes a member");
+        assert!(overhead <= 38, "{overhead} bytes of overhead per member");
         assert!(slabs.allocated_bytes() / count - 10 <= 38);
         // After most members are removed, the survivors must not stay scattered over all the original nodes.
         for number in 0..count {
@@ -202,7 +202,7 @@ fn a_large_set_takes_little_memory_in_any_order_of_insertion_and_gives_it_back()
             }
         }
         let overhead = set.memory_bytes() as u64 / (count / 20) - 10;
-        assert!(overhead <= 80, "{overhead} bytes a member are left");
+        assert!(overhead <= 80, "{overhead} bytes of overhead per member after the removals");
         let mut steps = 0;
         while !set.free_step(&mut slabs, 1_000) {
             steps += 1;

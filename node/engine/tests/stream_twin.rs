@@ -270,7 +270,7 @@ fn free(stream: Option<Stream>) {
     let mut steps = 0;
     while !stream.free_step(7) {
         steps += 1;
-        assert!(steps < 10_000, "freeing does not end");
+        assert!(steps < 10_000, "freeing does not terminate");
     }
 }
 
@@ -321,7 +321,7 @@ fn compare_group(group: &Group, twin: &Twin) {
     let pending: BTreeMap<StreamId, (u8, i64, u64)> = group
         .pending_range(..)
         .map(|(id, pending)| {
-            let consumer = pending.consumer().expect("nothing was given back");
+            let consumer = pending.consumer().expect("no entry is released in this test");
             let consumer = group.consumer(consumer).name()[1] - b'0';
             (id, (consumer, pending.delivered_ms(), pending.deliveries))
         })
@@ -340,7 +340,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn stream_does_as_its_twin(
+    fn stream_matches_the_model(
         operations in prop::collection::vec(operations(), 1..150),
         entries in prop::sample::select(vec![0u64, 1, 3, 10]),
         one_each in prop::bool::weighted(0.2),
@@ -358,7 +358,7 @@ proptest! {
     }
 
     #[test]
-    fn stream_is_the_same_whatever_the_size_of_its_blocks(
+    fn stream_contents_are_independent_of_the_block_size(
         operations in prop::collection::vec(operations(), 1..150),
         bytes in 50..5_000usize,
     ) {
@@ -377,7 +377,7 @@ proptest! {
 }
 
 #[test]
-fn trimming_a_long_stream_leaves_its_blocks_to_be_freed_in_slices() {
+fn trimming_a_long_stream_frees_its_blocks_incrementally() {
     let mut stream = Stream::new();
     let limits = BlockLimits { bytes: 4_096, entries: 100 };
     for seq in 1..=20_000 {

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_owner_hears_the_clients_address_unless_that_means_nothing_to_it() {
+    fn handshake_includes_the_client_address_unless_it_is_local() {
         let from = |address: &str| String::from_utf8(command(address.parse().ok(), "ab", None)).unwrap();
         let expected = "*5\r\n$4\r\nAUTH\r\n$19\r\ninternal connection\r\n$5\r\nRELAY\r\n$10\r\n10.0.0.1:5\r\n$2\r\nab\r\n";
         assert_eq!(from("10.0.0.1:5"), expected);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_known_as_soon_as_it_is_clear() {
+    fn handshake_response_is_classified_as_soon_as_it_is_unambiguous() {
         for (received, expected) in [
             ("", Answer::Unclear),
             ("+O", Answer::Unclear),

@@ -10,13 +10,16 @@ use rustix::io::{FdFlags, fcntl_setfd};
 fn main() -> ExitCode {
     let descriptors: Option<Vec<OwnedFd>> = std::env::args().skip(1).map(|word| inherited(&word)).collect();
     let Some((control, listeners)) = descriptors.as_deref().and_then(<[OwnedFd]>::split_first) else {
-        eprintln!("usage: pycluster-relay CONTROL LISTENER...: numbers of descriptors that are open");
+        eprintln!(
+            "usage: pycluster-relay CONTROL LISTENER... (each argument is the number of an open file \
+             descriptor)"
+        );
         return ExitCode::from(2);
     };
     match Relay::new(control, listeners).and_then(|mut relay| relay.run()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("cannot run: {error}");
+            eprintln!("relay failed: {error}");
             ExitCode::FAILURE
         }
     }

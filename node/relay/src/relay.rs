@@ -172,7 +172,7 @@ impl<'a> Relay<'a> {
                         self.serve(number, now);
                     }
                 }
-                None => eprintln!("passed over routes that are of no known form"),
+                None => eprintln!("ignored a malformed routes message"),
             }
         }
     }
@@ -188,7 +188,7 @@ impl<'a> Relay<'a> {
                 Ok((socket, address)) => {
                     let address = address.and_then(|address| SocketAddr::try_from(address).ok());
                     let pair = self.pairs.add(Pair::new(socket, address, port, now));
-                    let client = &self.pairs.get(pair).expect("it was added just now").client;
+                    let client = &self.pairs.get(pair).expect("the pair was just added").client;
                     if self.poll.watch(&client.socket, Source::Client(pair)).is_err() {
                         self.pairs.remove(pair);
                         return;

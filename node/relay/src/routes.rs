@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_line_says_where_the_owner_of_a_port_is() {
+    fn each_line_maps_a_port_to_its_primary() {
         let routes = parse(b"6379 away 10.0.0.2 7006 ab12\n6380 none\n6381 here ::1 7009 cd\n").unwrap();
         let place = |address: &str, token: &str, is_here| {
             Some(Place { address: address.parse().unwrap(), token: token.to_owned(), is_here })
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_with_a_wrong_line_says_nothing() {
+    fn message_with_a_malformed_line_is_rejected() {
         for wrong in [
             "6379",
             "6379 away",

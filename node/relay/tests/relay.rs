@@ -93,7 +93,7 @@ fn rest(connection: &mut TcpStream) -> Vec<u8> {
 }
 
 #[test]
-fn bytes_and_the_end_of_each_direction_are_passed_on() {
+fn data_and_eof_are_forwarded_in_both_directions() {
     let (relay, owner) = (Running::new(), Owner::new());
     relay.lead_to(&owner);
     let mut client = relay.connect();
@@ -130,7 +130,7 @@ fn a_unix_socket_serves_the_port_in_its_name() {
 }
 
 #[test]
-fn memcacheds_clients_are_introduced_with_their_port() {
+fn handshake_for_a_memcached_client_includes_its_port() {
     let (relay, owner) = (Running::new(), Owner::new());
     relay.say(&format!("away 127.0.0.1 {} token memcached", owner.0.local_addr().unwrap().port()));
     let mut client = relay.connect();
@@ -145,7 +145,7 @@ fn memcacheds_clients_are_introduced_with_their_port() {
 }
 
 #[test]
-fn a_slow_reader_holds_up_its_sender_and_nobody_else() {
+fn slow_reader_blocks_only_its_own_sender() {
     let (relay, owner) = (Running::new(), Owner::new());
     relay.lead_to(&owner);
     let mut client = relay.connect();
@@ -180,7 +180,7 @@ fn a_slow_reader_holds_up_its_sender_and_nobody_else() {
 }
 
 #[test]
-fn a_reset_is_passed_on_to_the_other_side() {
+fn connection_reset_is_forwarded() {
     let (relay, owner) = (Running::new(), Owner::new());
     relay.lead_to(&owner);
     let mut client = relay.connect();
@@ -193,7 +193,7 @@ fn a_reset_is_passed_on_to_the_other_side() {
 }
 
 #[test]
-fn who_comes_while_there_is_no_owner_is_brought_to_the_next() {
+fn client_connecting_without_a_primary_is_forwarded_to_the_next_one() {
     let (relay, owner) = (Running::new(), Owner::new());
     relay.say("none");
     let mut client = relay.connect();
@@ -209,7 +209,7 @@ fn who_comes_while_there_is_no_owner_is_brought_to_the_next() {
 }
 
 #[test]
-fn connections_end_when_another_node_is_the_owner() {
+fn connections_are_reset_when_the_primary_changes() {
     let (relay, owners) = (Running::new(), [Owner::new(), Owner::new()]);
     relay.lead_to(&owners[0]);
     let mut client = relay.connect();
@@ -225,7 +225,7 @@ fn connections_end_when_another_node_is_the_owner() {
 }
 
 #[test]
-fn a_relay_that_leaves_closes_idle_connections_in_order() {
+fn graceful_shutdown_closes_idle_connections_cleanly() {
     let (relay, owner) = (Running::new(), Owner::new());
     relay.lead_to(&owner);
     let mut client = relay.connect();
@@ -239,7 +239,7 @@ fn a_relay_that_leaves_closes_idle_connections_in_order() {
 }
 
 #[test]
-fn an_error_of_the_owner_is_for_the_client() {
+fn handshake_error_from_the_primary_is_forwarded_to_the_client() {
     let (relay, owner) = (Running::new(), Owner::new());
     relay.lead_to(&owner);
     let mut client = relay.connect();

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use libfuzzer_sys::fuzz_target;
 
 #[path = "../../tests/fuzz/commands.rs"]
-#[allow(dead_code, reason = "the connection sends bytes, and makes no commands")]
+#[allow(dead_code, reason = "this target sends raw bytes and generates no commands")]
 mod commands;
 #[path = "../../tests/fuzz/node.rs"]
 mod node;

@@ -30,7 +30,7 @@ pub struct Wire(UnixStream);
 impl Host {
     /// Creates a standalone node.
     pub fn alone() -> Self {
-        let reactor = Reactor::new(10).expect("an epoll instance");
+        let reactor = Reactor::new(10).expect("creating the reactor should succeed");
         let mut core = Node::alone().core;
         core.server.images = Images::new(Some(reactor.waker()));
         core.server.migrations = Migrations::new(Some(reactor.waker()));
@@ -52,13 +52,15 @@ impl Host {
         let owners: Vec<u8> =
             (0..SLOT_COUNT).flat_map(|slot| u16::to_le_bytes(u16::from(slot >= end))).collect();
         let endpoints = vec![("here".to_owned(), 1), ("there".to_owned(), 2)];
-        self.set_topology(Topology::new(&owners, endpoints, Some(0), false, None).expect("a topology"));
+        self.set_topology(
+            Topology::new(&owners, endpoints, Some(0), false, None).expect("the topology should be valid"),
+        );
     }
 
     /// Applies a new slot topology.
     pub fn set_topology(&mut self, topology: Topology) {
         self.core.take_topology(topology);
-        self.reactor.topology_changed(&mut self.core).expect("a turn");
+        self.reactor.topology_changed(&mut self.core).expect("applying the topology should succeed");
     }
 
     /// Returns the reactor's waker.
@@ -68,9 +70,9 @@ impl Host {
 
     /// Connects a client.
     pub fn connect(&mut self) -> Wire {
-        let (ours, theirs) = UnixStream::pair().expect("a pair of sockets");
-        ours.set_nonblocking(true).expect("a socket");
-        theirs.set_nonblocking(true).expect("a socket");
+        let (ours, theirs) = UnixStream::pair().expect("socketpair should succeed");
+        ours.set_nonblocking(true).expect("set_nonblocking should succeed");
+        theirs.set_nonblocking(true).expect("set_nonblocking should succeed");
         self.reactor.welcome(&mut self.core, ours.into());
         Wire(theirs)
     }
@@ -79,34 +81,34 @@ impl Host {
     pub fn connect_memcached(&mut self, db: usize) -> Wire {
         let wire = self.connect();
         let newest = self.core.server.clients.others_mut().max_by_key(|client| client.session.id);
-        newest.expect("it has just come").speak_memcached(db);
+        newest.expect("a client has just connected").speak_memcached(db);
         wire
     }
 
     /// Opens an outgoing pub/sub link and returns its remote end.
     pub fn link_to(&mut self, name: &str) -> Wire {
-        let (ours, theirs) = UnixStream::pair().expect("a pair of sockets");
-        theirs.set_nonblocking(true).expect("a socket");
-        self.reactor.send_on(&mut self.core, ours.into(), name).expect("a link");
+        let (ours, theirs) = UnixStream::pair().expect("socketpair should succeed");
+        theirs.set_nonblocking(true).expect("set_nonblocking should succeed");
+        self.reactor.send_on(&mut self.core, ours.into(), name).expect("registering the link should succeed");
         Wire(theirs)
     }
 
     /// Attaches the node to a primary that has answered PSYNC and then sent `received`. Returns the primary's
     /// end of the link.
     pub fn follow(&mut self, handshake: Handshake, received: &[u8]) -> Wire {
-        let (ours, theirs) = UnixStream::pair().expect("a pair of sockets");
-        theirs.set_nonblocking(true).expect("a socket");
+        let (ours, theirs) = UnixStream::pair().expect("socketpair should succeed");
+        theirs.set_nonblocking(true).expect("set_nonblocking should succeed");
         self.core.set_primary("there", 1);
         let result = self.reactor.follow(&mut self.core, ours.into(), Transport::Clear, handshake, received);
-        result.expect("a link");
+        result.expect("registering the link should succeed");
         Wire(theirs)
     }
 
     /// Opens an incoming pub/sub link and returns its remote end.
     pub fn link_from(&mut self) -> Wire {
-        let (ours, theirs) = UnixStream::pair().expect("a pair of sockets");
-        theirs.set_nonblocking(true).expect("a socket");
-        self.reactor.receive_on(ours.into()).expect("a link");
+        let (ours, theirs) = UnixStream::pair().expect("socketpair should succeed");
+        theirs.set_nonblocking(true).expect("set_nonblocking should succeed");
+        self.reactor.receive_on(ours.into()).expect("registering the link should succeed");
         Wire(theirs)
     }
 
@@ -117,11 +119,12 @@ impl Host {
 
     /// Connects a client over TCP, which reports a closed peer differently from a Unix socket.
     pub fn connect_over_tcp(&mut self) -> Wire {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let theirs = TcpStream::connect(listener.local_addr().expect("an address")).expect("a connection");
-        let (ours, _) = listener.accept().expect("a connection");
-        ours.set_nonblocking(true).expect("a socket");
-        theirs.set_nonblocking(true).expect("a socket");
+        let listener = TcpListener::bind("127.0.0.1:0").expect("bind should succeed");
+        let theirs = TcpStream::connect(listener.local_addr().expect("the listener has an address"))
+            .expect("connect should succeed");
+        let (ours, _) = listener.accept().expect("accept should succeed");
+        ours.set_nonblocking(true).expect("set_nonblocking should succeed");
+        theirs.set_nonblocking(true).expect("set_nonblocking should succeed");
         self.reactor.welcome(&mut self.core, ours.into());
         // Wrapping the TCP socket in a `UnixStream` works, because reads and writes are the same system
         // calls.
@@ -138,7 +141,7 @@ impl Host {
 
     /// Runs one event-loop iteration.
     pub fn step(&mut self) {
-        self.reactor.turn(&mut self.core, 0).expect("a turn");
+        self.reactor.turn(&mut self.core, 0).expect("the event loop should not fail");
     }
 
     /// Terminates the long-running script, as on shutdown.
@@ -159,7 +162,7 @@ impl Host {
     pub fn wait(&mut self) {
         let mut ready =
             [rustix::event::PollFd::from_borrowed_fd(self.reactor.fd(), rustix::event::PollFlags::IN)];
-        rustix::event::poll(&mut ready, None).expect("the timer ticks");
+        rustix::event::poll(&mut ready, None).expect("poll should succeed");
         self.turn();
     }
 
@@ -194,17 +197,18 @@ impl Wire {
 
     /// Sends raw bytes.
     pub fn send_bytes(&mut self, bytes: &[u8]) {
-        self.0.write_all(bytes).expect("room in the socket");
+        self.0.write_all(bytes).expect("the socket buffer should have space");
     }
 
     /// Shuts down the write half of the connection.
     pub fn end(&mut self) {
-        self.0.shutdown(Shutdown::Write).expect("a connection");
+        self.0.shutdown(Shutdown::Write).expect("shutdown should succeed");
     }
 
     /// Closes the connection with a reset, discarding unread input. The node gets an error.
     pub fn reset(self) {
-        rustix::net::sockopt::set_socket_linger(&self.0, Some(Duration::ZERO)).expect("a socket");
+        rustix::net::sockopt::set_socket_linger(&self.0, Some(Duration::ZERO))
+            .expect("setting SO_LINGER should succeed");
     }
 
     /// Sends as much of `bytes` as the socket accepts and returns the count.

@@ -5,9 +5,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Returns the resident anonymous memory of the process in kilobytes.
 pub fn resident_kb() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").expect("a Linux system");
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("such a line");
-    line.split_whitespace().next().and_then(|number| number.parse().ok()).expect("a number")
+    let status = std::fs::read_to_string("/proc/self/status").expect("/proc/self/status should be readable");
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("RssAnon:"))
+        .expect("the status should contain RssAnon");
+    line.split_whitespace().next().and_then(|number| number.parse().ok()).expect("RssAnon should be a number")
 }
 
 /// A temporary directory that is removed on drop.
@@ -22,7 +25,7 @@ impl Scratch {
         let memory = PathBuf::from("/dev/shm");
         let parent = if memory.is_dir() { memory } else { std::env::temp_dir() };
         let path = parent.join(format!("pycluster-test-{}-{number}", std::process::id()));
-        std::fs::create_dir(&path).expect("a new folder");
+        std::fs::create_dir(&path).expect("creating the directory should succeed");
         Self(path)
     }
 

@@ -43,7 +43,7 @@ impl Node {
         let databases = if cluster { 1 } else { 2 };
         // SAVE and BGREWRITEAOF lock their directory.
         let directory = format!("{}/acknowledged-{seed}", env!("CARGO_TARGET_TMPDIR"));
-        std::fs::create_dir_all(&directory).expect("a directory");
+        std::fs::create_dir_all(&directory).expect("creating the directory should succeed");
         let mut config = Config::default();
         let settings = [
             ("consistency", "acknowledged"),
@@ -52,7 +52,7 @@ impl Node {
             ("proto-max-bulk-len", "1048576"),
             ("save", ""),
         ];
-        config.set_at_start(settings).expect("valid settings");
+        config.set_at_start(settings).expect("the settings should be valid");
         let mut core = Core {
             keyspace: Keyspace::new([1, 2, 3, 4], databases),
             server: Server::new(identity, config, registry(), Rng::from_seed(seed), now),
@@ -63,8 +63,8 @@ impl Node {
         core.server.apply_settings(&mut core.keyspace);
         if cluster {
             let (owners, endpoints) = (vec![0; 2 * usize::from(SLOT_COUNT)], vec![("here".to_owned(), 1)]);
-            core.server.topology =
-                Topology::new(&owners, endpoints, Some(0), false, None).expect("a topology");
+            core.server.topology = Topology::new(&owners, endpoints, Some(0), false, None)
+                .expect("the topology should be valid");
         }
         Self { core }
     }
@@ -76,7 +76,7 @@ impl Node {
         let key = server.clients.reserve(id);
         let mut session = Session::new(id, key, -1, "client:1".to_owned(), "here:1".to_owned(), server.now);
         server.access.greet(&mut session);
-        let descriptor = File::open("/dev/null").expect("a descriptor").into();
+        let descriptor = File::open("/dev/null").expect("/dev/null should open").into();
         server.clients.put(Box::new(Client::new(descriptor, session)));
         key
     }
@@ -89,7 +89,7 @@ impl Node {
     }
 
     fn dispatch(&mut self, key: ClientKey, args: Args<'_>) {
-        let mut client = self.core.server.clients.take(key).expect("a client");
+        let mut client = self.core.server.clients.take(key).expect("the client should exist");
         let prepared = dispatch::prepare(&self.core, &client.session, args);
         dispatch::run(&mut self.core, &mut client.session, &mut client.reply, args, &prepared);
         self.core.server.clients.put(client);
@@ -112,7 +112,7 @@ impl Node {
 
     /// Takes the output that may be sent to the client now.
     pub fn receive(&mut self, key: ClientKey) -> Vec<u8> {
-        let client = self.core.server.clients.get_mut(key).expect("a client");
+        let client = self.core.server.clients.get_mut(key).expect("the client should exist");
         let count = client.sendable_bytes();
         let bytes =
             client.reply.queue.io_slices_within(count).iter().flat_map(|piece| piece.to_vec()).collect();
@@ -123,7 +123,7 @@ impl Node {
 
     /// Returns true if the client has a deferred reply.
     pub fn defers(&self, key: ClientKey) -> bool {
-        !self.core.server.clients.get(key).expect("a client").session.deferred.is_empty()
+        !self.core.server.clients.get(key).expect("the client should exist").session.deferred.is_empty()
     }
 
     pub fn offset(&self) -> u64 {
@@ -151,14 +151,17 @@ impl Node {
         let full = received.starts_with(b"+FULLRESYNC");
         let offset = if full { primary.offset() } else { self.offset() };
         let replication_id = primary.core.server.replication.history.id.clone();
-        let mut client = self.core.server.clients.take(at_replica).expect("a client");
+        let mut client = self.core.server.clients.take(at_replica).expect("the client should exist");
         let handshake = Handshake { replication_id, offset, full, data_version: None, version_since: 0 };
         self.core.begin_following(&mut client.session, handshake);
         if let Some(mut sync) =
             self.core.server.replication.upstream.as_mut().and_then(|link| link.sync.take())
         {
-            let snapshot = received.splitn(2, |byte| *byte == b'\n').last().expect("a line");
-            sync.feed(snapshot).expect("a snapshot");
+            let snapshot = received
+                .splitn(2, |byte| *byte == b'\n')
+                .last()
+                .expect("the PSYNC reply should have a header line");
+            sync.feed(snapshot).expect("the snapshot should load");
             assert!(sync.is_done());
             self.core.complete_sync(&mut client.session, *sync);
         }

@@ -74,16 +74,18 @@ impl Node {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let directory = std::env::temp_dir().join(format!("pycluster-fuzz-{}-{number}", std::process::id()));
-        std::fs::create_dir_all(&directory).expect("a new folder");
-        let path = directory.to_str().expect("a path in UTF-8");
+        std::fs::create_dir_all(&directory).expect("creating the directory should succeed");
+        let path = directory.to_str().expect("the path should be UTF-8");
         let settings = SETTINGS.iter().copied().chain([("dir", path)]);
-        let mut engine = Engine::new(identity, settings).expect("an engine");
-        let port = engine.listen("127.0.0.1", 0).expect("a port");
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
-        listener.set_nonblocking(true).expect("a socket");
-        engine.hold_memcached_port(listener.as_fd(), 0).expect("a socket");
-        engine.open_plain_port().expect("a socket");
-        let memcached_port = listener.local_addr().expect("an address").port();
+        let mut engine = Engine::new(identity, settings).expect("the engine should start");
+        let port = engine.listen("127.0.0.1", 0).expect("listen should succeed");
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("bind should succeed");
+        listener.set_nonblocking(true).expect("set_nonblocking should succeed");
+        engine
+            .hold_memcached_port(listener.as_fd(), 0)
+            .expect("registering the memcached port should succeed");
+        engine.open_plain_port().expect("opening the plain port should succeed");
+        let memcached_port = listener.local_addr().expect("the listener has an address").port();
         Self { engine, port, memcached_port, client: None, directory }
     }
 
@@ -167,7 +169,7 @@ impl Node {
             core.server.pauses.end_client_pause(&mut core.server.clients, &mut core.keyspace);
             self.turn();
         }
-        panic!("a client that has hung up is still there");
+        panic!("a disconnected client was not removed");
     }
 
     /// Removes all data and resets the settings and statistics that commands may have changed.
@@ -180,7 +182,7 @@ impl Node {
         }
         // ACL commands may have locked out every user.
         self.engine.core_mut().server.config.requirepass.clear();
-        self.engine.load_users(b"", "").expect("no users are no error");
+        self.engine.load_users(b"", "").expect("an empty user list should load");
         let lines = [
             "RESET",
             "ACL LOG RESET",
@@ -204,16 +206,16 @@ impl Node {
         while self.engine.core_mut().keyspace.free_step(1_000) {}
         let keyspace = &self.engine.core_mut().keyspace;
         assert_eq!((keyspace.total_len(), keyspace.volatile_len()), (0, 0));
-        assert_eq!(keyspace.slab_bytes(), 0, "bytes of slabs are left without a key");
+        assert_eq!(keyspace.slab_bytes(), 0, "slab memory was leaked after all keys were removed");
     }
 
     /// Runs one event-loop iteration and answers control requests with an error. Returns true if there were
     /// any.
     fn turn(&mut self) -> bool {
-        let requests = self.engine.turn(TURN_US).expect("a turn");
+        let requests = self.engine.turn(TURN_US).expect("the event loop should not fail");
         for request in &requests {
-            let error = ReplyValue::Error("ERR nobody is there to answer that".to_owned());
-            self.engine.reply(request.id, &error).expect("a request that waits");
+            let error = ReplyValue::Error("ERR control requests are not supported in this test".to_owned());
+            self.engine.reply(request.id, &error).expect("the request should be pending");
         }
         !requests.is_empty()
     }
@@ -224,12 +226,13 @@ impl Node {
         let mut received = Received::default();
         let mut client = match self.client.take() {
             Some(client) => client,
-            None => TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).expect("a connection"),
+            None => TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).expect("connect should succeed"),
         };
-        client.set_nonblocking(true).expect("a socket");
+        client.set_nonblocking(true).expect("set_nonblocking should succeed");
         // Close with a reset, which the engine sees immediately. A FIN would queue behind the unread bytes of
         // a blocked client.
-        rustix::net::sockopt::set_socket_linger(&client, Some(Duration::ZERO)).expect("a socket");
+        rustix::net::sockopt::set_socket_linger(&client, Some(Duration::ZERO))
+            .expect("setting SO_LINGER should succeed");
         let mut unsent = bytes;
         let mut buffer = vec![0; 64 << 10];
         let mut idle_turns = 0;

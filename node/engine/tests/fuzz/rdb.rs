@@ -55,7 +55,7 @@ fn outcome(image: &[u8], pieces: &[usize]) -> Outcome {
     let (mut loader, result) = load(image, pieces, &mut keyspace);
     let taken = heap_bytes() + keyspace.slab_bytes();
     let allowed = BYTES_MIN + BYTES_PER_BYTE * image.len() as u64;
-    assert!(taken < allowed, "{taken} bytes taken for {}", image.len());
+    assert!(taken < allowed, "{taken} bytes allocated for {} bytes of input", image.len());
     loader.abandon(&mut keyspace);
     let outcome = Outcome {
         error: result.err(),
@@ -78,6 +78,6 @@ pub fn check(image: &[u8], pieces: &[usize]) -> Outcome {
     let whole = outcome(image, &[usize::MAX]);
     let pieced = outcome(image, pieces);
     // Chunking affects when an error is detected, but not which error is reported.
-    assert_eq!(pieced, whole, "in pieces of {pieces:?}");
+    assert_eq!(pieced, whole, "with chunk sizes {pieces:?}");
     whole
 }

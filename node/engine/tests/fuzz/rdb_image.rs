@@ -73,7 +73,7 @@ fn integer(word: &str) -> Option<i64> {
 /// Returns the first of `widths`, in bytes, that can hold `value`.
 fn width(value: i64, widths: &[usize]) -> usize {
     let fits = |bytes: &&usize| value << (64 - 8 * **bytes) >> (64 - 8 * **bytes) == value;
-    *widths.iter().find(fits).expect("eight bytes hold it")
+    *widths.iter().find(fits).expect("every i64 fits in eight bytes")
 }
 
 /// Encodes a listpack.

@@ -16,12 +16,12 @@ pub fn first_value(bytes: &[u8]) -> Result<Option<(usize, bool)>, String> {
         at += end + 2;
         missing -= 1;
         let number = || {
-            let text = std::str::from_utf8(line).map_err(|_| "a length of no digits".to_owned())?;
-            text.parse::<i64>().map_err(|_| format!("no length: {text:?}"))
+            let text = std::str::from_utf8(line).map_err(|_| "length is not valid UTF-8".to_owned())?;
+            text.parse::<i64>().map_err(|_| format!("invalid length: {text:?}"))
         };
         match kind {
             b'+' | b'-' if line.iter().any(|byte| matches!(byte, b'\r' | b'\n')) => {
-                return Err("a line break within a line".to_owned());
+                return Err("line break inside a simple string or error".to_owned());
             }
             b'+' | b'-' | b'(' => {}
             b':' => drop(number()?),
@@ -37,20 +37,20 @@ pub fn first_value(bytes: &[u8]) -> Result<Option<(usize, bool)>, String> {
                         Some(b"\r\n") => at = end + 2,
                         // The snapshot that answers SYNC has no trailing CRLF.
                         Some(_) if bytes[at..].starts_with(b"REDIS0") => at = end,
-                        Some(_) => return Err(format!("no line break behind {length} bytes")),
+                        Some(_) => return Err(format!("missing CRLF after {length} bytes")),
                     }
                 } else if length != -1 || kind != b'$' {
-                    return Err(format!("a length of {length}"));
+                    return Err(format!("invalid bulk length {length}"));
                 }
             }
             b'*' | b'~' | b'>' | b'%' => {
                 let count = number()?;
                 if count < -1 || (count == -1 && kind != b'*') {
-                    return Err(format!("an aggregate of {count}"));
+                    return Err(format!("invalid aggregate length {count}"));
                 }
                 missing += count.max(0) as usize * if kind == b'%' { 2 } else { 1 };
             }
-            _ => return Err(format!("no RESP type: {}", kind.escape_ascii())),
+            _ => return Err(format!("unknown RESP type: {}", kind.escape_ascii())),
         }
     }
     Ok(Some((at, is_push)))
@@ -60,6 +60,6 @@ fn check_double(line: &[u8]) -> Result<(), String> {
     let text = String::from_utf8_lossy(line);
     match text.parse::<f64>() {
         Ok(_) => Ok(()),
-        Err(_) => Err(format!("no double: {text:?}")),
+        Err(_) => Err(format!("invalid double: {text:?}")),
     }
 }

@@ -26,7 +26,7 @@ pub fn check(stream: &[u8], pieces: &[usize]) {
     ];
     for limits in limits {
         let whole = parse(stream, &[usize::MAX], &limits);
-        assert_eq!(parse(stream, pieces, &limits), whole, "in pieces of {pieces:?} under {limits:?}");
+        assert_eq!(parse(stream, pieces, &limits), whole, "with chunk sizes {pieces:?} and {limits:?}");
     }
 }
 
@@ -55,7 +55,7 @@ fn parse(stream: &[u8], pieces: &[usize], limits: &RequestLimits) -> Parsed {
             let held = parser.memory_bytes();
             assert!(
                 held <= HELD_BYTES_MIN + HELD_BYTES_PER_BYTE * fed_bytes,
-                "{held} held after {fed_bytes}"
+                "the parser holds {held} bytes after receiving {fed_bytes}"
             );
             match progress {
                 Ok(Progress::Complete { consumed }) => {

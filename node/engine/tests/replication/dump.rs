@@ -107,12 +107,7 @@ fn dump_stream(stream: &Stream) -> String {
             let position = format!("{} {:?}", id(group.last_id), group.entries_read);
             let released: Vec<String> =
                 group.released().iter().map(|(at, count)| format!("{} x{count}", id(*at))).collect();
-            format!(
-                "; {} at {position} {} given back {}",
-                shown(name),
-                consumers.join(" "),
-                released.join(" ")
-            )
+            format!("; {} at {position} {} released {}", shown(name), consumers.join(" "), released.join(" "))
         })
         .collect();
     groups.sort();
