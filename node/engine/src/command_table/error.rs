@@ -1,14 +1,14 @@
-//! What a command answers when it can't do what was asked, in the words of Redis.
+//! Error replies of commands, worded as in Redis.
 
 use std::borrow::Cow;
 
 use crate::keyspace::WrongType;
 use crate::resp::until_nul;
 
-/// Bytes of a subcommand that an error quotes.
+/// Maximum number of bytes of a subcommand name that an error message quotes.
 const QUOTED_BYTES_MAX: usize = 128;
 
-/// An error reply: its code, a space, its text.
+/// An error reply: the error code, a space and the message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommandError(Cow<'static, [u8]>);
 
@@ -58,27 +58,27 @@ impl From<WrongType> for CommandError {
 }
 
 impl CommandError {
-    /// A text that is known at build time, its code first.
+    /// Creates an error from a static string that starts with the error code.
     pub const fn text(text: &'static str) -> Self {
         Self(Cow::Borrowed(text.as_bytes()))
     }
 
-    /// A text that names something, its code first.
+    /// Creates an error from a string built at run time that starts with the error code.
     pub fn new(text: impl Into<Vec<u8>>) -> Self {
         Self(Cow::Owned(text.into()))
     }
 
-    /// A text around a client's words, which end at their first NUL as C's strings do.
+    /// Creates an error that quotes client input. The input is truncated at its first NUL, like a C string.
     pub fn quoting(before: &str, words: &[u8], after: &str) -> Self {
         Self::new([before.as_bytes(), until_nul(words), after.as_bytes()].concat())
     }
 
-    /// A wrong number of arguments; the name as in the command table.
+    /// Returns the error for a wrong number of arguments. `name` is spelled as in the command table.
     pub fn wrong_arity(name: &str) -> Self {
         Self::new(format!("ERR wrong number of arguments for '{name}' command"))
     }
 
-    /// A subcommand that there is not.
+    /// Returns the error for an unknown subcommand.
     #[cold]
     pub fn unknown_subcommand(container: &str, name: &[u8]) -> Self {
         let name = until_nul(name);
@@ -90,7 +90,7 @@ impl CommandError {
         )
     }
 
-    /// A subcommand that is unknown, or has a wrong number of arguments.
+    /// Returns the error for a subcommand that is unknown or has the wrong number of arguments.
     pub fn unknown_subcommand_or_arity(container: &str, name: &[u8]) -> Self {
         let name = until_nul(name);
         let quoted = &name[..name.len().min(QUOTED_BYTES_MAX)];
@@ -98,33 +98,34 @@ impl CommandError {
         Self::new([text, quoted, format!("'. Try {container} HELP.").as_bytes()].concat())
     }
 
-    /// An expiry that is out of range or not positive.
+    /// Returns the error for an expiry time that is out of range or not positive.
     pub fn invalid_expire(name: &str) -> Self {
         Self::new(format!("ERR invalid expire time in '{name}' command"))
     }
 
-    /// The error as EXEC answers it when it is refused itself.
+    /// Wraps this error in `EXECABORT`, for when EXEC itself is rejected.
     pub fn aborting_transaction(&self) -> Self {
         let mut text = b"EXECABORT Transaction discarded because of: ".to_vec();
         text.extend_from_slice(self.0.strip_prefix(b"ERR ").unwrap_or(&self.0));
         Self::new(text)
     }
 
-    /// The whole error as it is sent.
+    /// Returns the full error text, including the code.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// The code, for INFO errorstats.
+    /// Returns the error code, for INFO errorstats.
     pub fn code(&self) -> &[u8] {
         error_code(&self.0)
     }
 }
 
-/// The code of an error, its first word; one that is too long for a code counts as `ERR`.
+/// Returns the code of an error, which is its first word. Falls back to `ERR` if that word is too long to be
+/// a code.
 pub fn error_code(text: &[u8]) -> &[u8] {
     const CODE_BYTES_MAX: usize = 30;
     let mut begin = text.iter().take(CODE_BYTES_MAX + 1);
-    // Line breaks are sent as blanks.
+    // Line breaks are sent as spaces, so they also end the code.
     begin.position(|byte| matches!(byte, b' ' | b'\r' | b'\n')).map_or(b"ERR", |end| &text[..end])
 }

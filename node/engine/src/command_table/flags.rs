@@ -1,9 +1,9 @@
-//! Properties of commands and their ACL categories, with the names that COMMAND INFO has for them.
+//! Command flags and ACL categories, with their names in COMMAND INFO.
 
 use bitflags::bitflags;
 
 bitflags! {
-    /// Properties of a command, as COMMAND INFO names them.
+    /// Command flags, named as in COMMAND INFO.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct Flags: u32 {
         const WRITE = 1 << 0;
@@ -20,7 +20,8 @@ bitflags! {
         const ASKING = 1 << 11;
         const FAST = 1 << 12;
         const NO_AUTH = 1 << 13;
-        /// Replicated though it writes nothing; COMMAND INFO does not name it.
+        /// The command may be replicated although it is not flagged `write`. COMMAND INFO does not list this
+        /// flag.
         const MAY_REPLICATE = 1 << 14;
         const NO_ASYNC_LOADING = 1 << 15;
         const NO_MULTI = 1 << 16;
@@ -62,7 +63,7 @@ pub const FLAG_NAMES: &[(Flags, &str)] = &[
 ];
 
 bitflags! {
-    /// ACL categories; those that follow from [`Flags`] are added by [`CommandSpec::categories`].
+    /// ACL categories. [`CommandSpec::categories`] adds the categories implied by [`Flags`].
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct Category: u32 {
         const KEYSPACE = 1 << 0;

@@ -1,15 +1,15 @@
-//! Where the keys of a command stand among its arguments, and what becomes of them.
+//! Key specifications: which arguments of a command are keys, and how the command accesses them.
 
 use bitflags::bitflags;
 
 use super::keys::InvalidKeys;
 use crate::resp::Args;
 
-/// Tells which arguments of a command are keys, and what becomes of each.
+/// A function that returns the argument index and access flags of each key of a command.
 pub type KeyFinder = fn(Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys>;
 
 bitflags! {
-    /// What a command does with a key, as COMMAND INFO's key specifications name it.
+    /// How a command accesses a key, named as in the key specifications of COMMAND INFO.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct KeyFlags: u16 {
         const RO = 1 << 0;
@@ -41,30 +41,32 @@ pub const KEY_FLAG_NAMES: &[(KeyFlags, &str)] = &[
     (KeyFlags::VARIABLE_FLAGS, "variable_flags"),
 ];
 
-/// Where the arguments that hold keys begin.
+/// The `begin_search` step of a key specification: locates the argument at which the keys start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BeginSearch {
-    /// At this argument.
+    /// The keys start at this argument index.
     Index(usize),
-    /// Behind this word, searched from an argument on (from the end backwards when negative).
+    /// The keys start after this keyword. The search begins at the given index, or runs backwards from the
+    /// end if it is negative.
     Keyword(&'static str, i32),
-    /// Nowhere that follows from the arguments' positions.
+    /// The start cannot be derived from argument positions.
     Unknown,
 }
 
-/// Which arguments from there on hold keys.
+/// The `find_keys` step of a key specification: selects the keys, starting at the [`BeginSearch`] result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FindKeys {
-    /// Up to `last` (relative to the beginning; negative: from the last argument), every `step`th; a `limit` of n > 1
-    /// stops after 1/n of the arguments.
+    /// Every `step`th argument up to `last`, which is relative to the start, or to the end if negative. A
+    /// `limit` of n > 1 stops after 1/n of the remaining arguments.
     Range { last: i32, step: usize, limit: usize },
-    /// An argument says how many: at `count` after the beginning; the first key at `first`, then every `step`th.
+    /// The argument at offset `count` holds the number of keys. The first key is at offset `first`, and the
+    /// keys are `step` arguments apart.
     Count { count: usize, first: usize, step: usize },
-    /// Unknown.
+    /// The keys cannot be derived from argument positions.
     Unknown,
 }
 
-/// Where a command's keys stand and what becomes of them.
+/// A key specification: the positions of a command's keys and their access flags.
 #[derive(Clone, Copy, Debug)]
 pub struct KeySpec {
     pub flags: KeyFlags,
@@ -74,12 +76,12 @@ pub struct KeySpec {
 }
 
 impl KeySpec {
-    /// One key at argument `index`.
+    /// Specifies a single key at argument `index`.
     pub const fn one(index: usize, flags: KeyFlags) -> Self {
         Self::range(index, 0, 1, flags)
     }
 
-    /// Keys from argument `index` to `last` (negative: from the end), every `step`th.
+    /// Specifies every `step`th argument from `index` to `last` (counted from the end if negative).
     pub const fn range(index: usize, last: i32, step: usize, flags: KeyFlags) -> Self {
         Self {
             flags,
@@ -89,13 +91,13 @@ impl KeySpec {
         }
     }
 
-    /// As many keys as the number in argument `index` says, behind it, every `step`th.
+    /// Specifies a `numkeys` argument at `index`, followed by that many keys, `step` arguments apart.
     pub const fn counted(index: usize, step: usize, flags: KeyFlags) -> Self {
         let find = FindKeys::Count { count: 0, first: 1, step };
         Self { flags, begin: BeginSearch::Index(index), find, notes: None }
     }
 
-    /// The same with a note for COMMAND INFO.
+    /// Adds a note for COMMAND INFO.
     pub const fn notes(self, notes: &'static str) -> Self {
         Self { notes: Some(notes), ..self }
     }

@@ -1,4 +1,4 @@
-//! Finding the keys among a command's arguments.
+//! Extracts the keys from a command's arguments.
 
 use super::key_spec::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 use super::spec::CommandSpec;
@@ -13,21 +13,23 @@ pub struct FirstKey {
     pub hash: u64,
 }
 
-/// The arguments of a command do not say where its keys are: a count is no number or larger than the command.
+/// The keys of a command cannot be located: its key count is not a valid number or exceeds the arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidKeys;
 
-/// Call `visit` with the position of every key of a command, specification by specification.
+/// Calls `visit` with the flags and argument index of every key of a command, in the order of its key
+/// specifications.
 ///
 /// # Errors
-/// [`InvalidKeys`] when a key count in the arguments is wrong.
+/// [`InvalidKeys`] if a key count in the arguments is invalid.
 #[inline]
 pub fn for_each_key(
     spec: &CommandSpec,
     args: Args<'_>,
     mut visit: impl FnMut(KeyFlags, usize),
 ) -> Result<(), InvalidKeys> {
-    // Where specifications describe more than one kind of key, or one that may be none, what finds them knows better.
+    // Prefer the key finder if there are several key specifications or the first key has no fixed index: it
+    // is more precise.
     if let Some(find) = spec.key_finder
         && (spec.key_specs.len() > 1 || spec.first_key_index.is_none())
     {
@@ -36,7 +38,7 @@ pub fn for_each_key(
     }
     for key_spec in spec.key_specs {
         match (key_spec.begin, key_spec.find) {
-            // Nearly all commands: one key at a fixed place.
+            // Fast path for nearly all commands: a single key at a fixed index.
             (BeginSearch::Index(index), FindKeys::Range { last: 0, .. }) => {
                 if index < args.len() {
                     visit(key_spec.flags, index);
@@ -57,8 +59,8 @@ pub fn for_each_key(
     Ok(())
 }
 
-/// Where the first key of a command stands, if it has one: that place depends on none of its arguments, unless there are
-/// no keys.
+/// Returns the argument index of a command's first key, if it has one. The index does not depend on the
+/// arguments, but a particular call may have no keys.
 pub fn first_key_place(spec: &CommandSpec) -> Option<usize> {
     let KeySpec { begin: BeginSearch::Index(index), find, .. } = *spec.key_specs.first()? else {
         return None;
@@ -69,10 +71,10 @@ pub fn first_key_place(spec: &CommandSpec) -> Option<usize> {
     }
 }
 
-/// Every key of a command with what becomes of it, as COMMAND GETKEYSANDFLAGS shows it.
+/// Returns every key of a command with its access flags, as reported by COMMAND GETKEYSANDFLAGS.
 ///
 /// # Errors
-/// [`InvalidKeys`] when a key count in the arguments is wrong.
+/// [`InvalidKeys`] if a key count in the arguments is invalid.
 pub fn keys_and_flags(spec: &CommandSpec, args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
     if let Some(find) = spec.key_finder {
         let mut found = find(args)?;
@@ -88,7 +90,7 @@ pub fn keys_and_flags(spec: &CommandSpec, args: Args<'_>) -> Result<Vec<(usize, 
     Ok(found)
 }
 
-/// Positions of the keys that a specification finds.
+/// Returns the argument indexes of the keys that match one key specification.
 fn positions(spec: &KeySpec, args: Args<'_>) -> Result<Vec<usize>, InvalidKeys> {
     let Some(begin) = begin_of(spec.begin, args) else {
         return Ok(Vec::new());

@@ -1,6 +1,7 @@
-//! Commands of other servers that are left out on purpose; docs/compatibility.md names the same.
+//! Redis and Valkey commands that are deliberately unsupported. docs/compatibility.md lists the same
+//! commands.
 
-/// What is missing, and the commands about it; one with subcommands stands for them too.
+/// Each unsupported feature with its commands. A container command also covers its subcommands.
 const COMMANDS: [(&str, &str); 6] = [
     (
         "vector sets",
@@ -22,11 +23,11 @@ const COMMANDS: [(&str, &str); 6] = [
     ),
 ];
 
-/// Categories of such commands: of arrays, and of the modules that come with Redis 8 and Valkey.
+/// ACL categories of unsupported commands: arrays, and the modules bundled with Redis 8 and Valkey.
 const CATEGORIES: [&str; 9] =
     ["array", "bloom", "cms", "cuckoo", "json", "search", "tdigest", "timeseries", "topk"];
 
-/// What pycluster does not have, if that is why it lacks a command; a subcommand's name is `container|name`.
+/// Returns the unsupported feature that a command belongs to, if any. Subcommands are named `container|name`.
 pub fn left_out(name: &[u8]) -> Option<&'static str> {
     let container = name.split(|byte| *byte == b'|').next().unwrap_or_default();
     let is_it =
@@ -35,7 +36,7 @@ pub fn left_out(name: &[u8]) -> Option<&'static str> {
     found.map(|(what, _)| *what).or_else(|| name.contains(&b'.').then_some("data types of modules"))
 }
 
-/// Whether a category, named without its `@`, has only commands that are left out.
+/// Returns whether an ACL category (without its `@`) contains only unsupported commands.
 pub fn is_category_left_out(name: &[u8]) -> bool {
     CATEGORIES.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(name))
 }

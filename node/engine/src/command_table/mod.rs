@@ -1,7 +1,7 @@
-//! What commands are: names, flags, categories, where their keys stand, what they are for, how they fail.
+//! Command metadata: names, flags, ACL categories, key specifications, summaries and error replies.
 //!
-//! Nothing here knows how a command is run, so that whatever keeps, counts or permits commands can use it. The functions
-//! are in `commands/`, each beside its command's description.
+//! This module does not depend on command execution, so the code that queues, counts or authorizes commands
+//! can use it. The handlers are in `commands/`, each next to its command's metadata.
 
 mod error;
 mod flags;

@@ -1,29 +1,30 @@
-//! Finding a command's description by its name or number.
+//! Looks up command specifications by name or id.
 
 use super::spec::CommandSpec;
 
-/// Longest name of a command; longer words are unknown without a look.
+/// Maximum length of a command name. Longer names are rejected without a lookup.
 const NAME_BYTES_MAX: usize = 32;
 const BUCKETS: usize = 2_048;
 
-/// A command and its number, which statistics are kept under.
+/// A command and its numeric id, which indexes the per-command statistics.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
     pub id: usize,
     pub spec: &'static CommandSpec,
 }
 
-/// All commands of a server, found by name.
+/// All commands of a server, indexed by name.
 #[derive(Debug)]
 pub struct Registry {
     entries: Vec<Entry>,
-    /// Open addressing over the top-level commands; a place holds an index into `entries` plus one, or 0.
+    /// Open-addressing hash table of the top-level commands. A bucket holds an index into `entries` plus one,
+    /// or 0 if empty.
     buckets: Vec<u16>,
     top_level: Vec<Entry>,
 }
 
 impl Registry {
-    /// A registry of these commands, each followed by its subcommands.
+    /// Builds a registry from `commands`, in which each container must be followed by its subcommands.
     pub fn new(commands: impl Iterator<Item = &'static CommandSpec>) -> Self {
         let entries: Vec<Entry> = commands.enumerate().map(|(id, spec)| Entry { id, spec }).collect();
         let mut registry = Self { entries, buckets: vec![0; BUCKETS], top_level: Vec::new() };
@@ -41,7 +42,7 @@ impl Registry {
         registry
     }
 
-    /// A command, its name in upper or lower case.
+    /// Looks up a top-level command by name, ignoring case.
     #[inline(always)]
     pub fn find(&self, name: &[u8]) -> Option<Entry> {
         if name.len() > NAME_BYTES_MAX {
@@ -60,30 +61,31 @@ impl Registry {
         }
     }
 
-    /// A container's subcommand.
+    /// Looks up a subcommand of `container` by name, ignoring case.
     pub fn find_subcommand(&self, container: Entry, name: &[u8]) -> Option<Entry> {
         let mut subcommands = self.subcommands(container).iter().copied();
         subcommands.find(|entry| entry.spec.short_name().as_bytes().eq_ignore_ascii_case(name))
     }
 
-    /// The subcommands of a container; none of other commands.
+    /// Returns the subcommands of a container, or an empty slice for any other command.
     pub fn subcommands(&self, container: Entry) -> &[Entry] {
         let first = container.id + 1;
         &self.entries[first..first + container.spec.subcommands_count]
     }
 
-    /// The commands without their subcommands.
+    /// Returns all commands except subcommands.
     pub fn top_level(&self) -> &[Entry] {
         &self.top_level
     }
 
-    /// All commands in the order of their numbers, subcommands among them.
+    /// Returns all commands, including subcommands, in id order.
     pub fn all(&self) -> impl Iterator<Item = &'static CommandSpec> {
         self.entries.iter().map(|entry| entry.spec)
     }
 }
 
-/// Length and a few letters distinguish nearly all names; case does not count.
+/// Hashes a name case-insensitively. The length and a few letters are enough to distinguish nearly all
+/// commands.
 #[inline]
 fn hash(name: &[u8]) -> usize {
     let letter = |index: usize| name.get(index).map_or(0, |byte| usize::from(byte | 0x20));

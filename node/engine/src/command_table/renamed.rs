@@ -1,19 +1,20 @@
-//! Commands under names that the configuration has given them, or that are not to be had (`rename-command`).
+//! Commands that are renamed or disabled by `rename-command`.
 
 use super::{Entry, Registry};
 
-/// The names that differ from the commands' own, which are few.
+/// The few command names that the configuration overrides.
 #[derive(Debug, Default)]
 pub struct RenamedCommands {
-    /// What clients get by a name; `None`: nothing, though a command has it.
+    /// The command that each overridden name resolves to. `None` hides a built-in name.
     names: Vec<(Vec<u8>, Option<Entry>)>,
 }
 
 impl RenamedCommands {
-    /// Have clients get a command by another name only; by none, if that is empty. False: there is no such command.
+    /// Makes `command` available only as `name`, or disables it if `name` is empty. Returns false if there is
+    /// no such command.
     pub fn rename(&mut self, registry: &Registry, command: &[u8], name: &[u8]) -> bool {
         let Some(entry) = registry.find(command) else { return false };
-        // A new name that was another command's is that of this one now.
+        // The new name may be the hidden original name of another command; it now resolves to this one.
         self.names.retain(|(known, found)| found.is_some() || !known.eq_ignore_ascii_case(name));
         if self.at(command).is_none() {
             self.names.push((command.to_vec(), None));
@@ -24,12 +25,13 @@ impl RenamedCommands {
         true
     }
 
-    /// The command that clients get by a name.
+    /// Resolves a command name sent by a client.
     pub fn find(&self, registry: &Registry, name: &[u8]) -> Option<Entry> {
         self.at(name).unwrap_or_else(|| registry.find(name))
     }
 
-    /// The command that a name means in what another server has written: its own, or the new one.
+    /// Resolves a command name in data written by another server: tries the original names first, then the
+    /// new ones.
     pub fn find_any(&self, registry: &Registry, name: &[u8]) -> Option<Entry> {
         registry.find(name).or_else(|| self.at(name).flatten())
     }

@@ -1,9 +1,9 @@
-//! What a command is.
+//! The specification of a command: name, arity, flags, keys and documentation.
 
 use super::flags::{Category, Flags};
 use super::key_spec::{BeginSearch, FindKeys, KeyFinder, KeyFlags, KeySpec};
 
-/// The group COMMAND DOCS puts a command in.
+/// A command's group in COMMAND DOCS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Group {
     String,
@@ -26,7 +26,7 @@ pub enum Group {
 }
 
 impl Group {
-    /// The name in COMMAND DOCS.
+    /// Returns the group's name in COMMAND DOCS.
     pub fn name(self) -> &'static str {
         match self {
             Self::String => "string",
@@ -50,39 +50,41 @@ impl Group {
     }
 }
 
-/// A command's description.
+/// The static metadata of a command.
 #[derive(Debug)]
 pub struct CommandSpec {
-    /// In lower case; a subcommand as `container|name`.
+    /// The name in lower case; `container|name` for a subcommand.
     pub name: &'static str,
-    /// Number of arguments, the name included; negative: at least that many.
+    /// The number of arguments, including the name. A negative value means "at least that many".
     pub arity: i32,
     pub flags: Flags,
     pub group: Group,
     pub since: &'static str,
     pub summary: &'static str,
-    /// The arguments behind the name: `WORD` as it is, `name` of an argument, `[optional]`, `<one | of>`, `[many ...]`.
-    /// HELP of a container shows them, COMMAND DOCS takes them apart.
+    /// The syntax of the arguments after the name: a literal `WORD`, an argument `name`, `[optional]`,
+    /// `<one | of>`, `[many ...]`. A container's HELP prints it, and COMMAND DOCS parses it.
     pub usage: &'static str,
     pub key_specs: &'static [KeySpec],
-    /// Tells the keys where the specifications can't: unknown positions, flags that depend on other arguments.
+    /// Finds the keys where key specifications are not enough: unknown positions, or flags that depend on
+    /// other arguments.
     pub key_finder: Option<KeyFinder>,
-    /// The argument that is the first key, if that is known without looking at the others.
+    /// The index of the first key, if it is known without parsing the other arguments.
     pub first_key_index: Option<usize>,
     pub tips: &'static [&'static str],
-    /// How many subcommands it holds; [`super::Registry::subcommands`] gives them.
+    /// The number of subcommands. [`super::Registry::subcommands`] returns them.
     pub subcommands_count: usize,
-    /// ACL categories that do not follow from the flags.
+    /// ACL categories in addition to those implied by the flags.
     pub extra_categories: Category,
 }
 
 impl CommandSpec {
-    /// A command without keys, flags and subcommands.
+    /// Creates a specification without keys, flags or subcommands.
     pub const fn new(name: &'static str, arity: i32, group: Group) -> Self {
         let extra_categories = match group {
             Group::String => Category::STRING,
             Group::Generic => Category::KEYSPACE,
-            // Who may use connections may ask where they lead.
+            // Sentinel discovery is in `@connection`, so that a user who may connect may also look up the
+            // primary.
             Group::Connection | Group::Sentinel => Category::CONNECTION,
             Group::Server | Group::Cluster => Category::empty(),
             Group::Hash => Category::HASH,
@@ -114,7 +116,7 @@ impl CommandSpec {
         }
     }
 
-    /// The same with key specifications.
+    /// Sets the key specifications.
     pub const fn with_keys(self, key_specs: &'static [KeySpec]) -> Self {
         let first_key_index = match key_specs {
             [KeySpec { find: FindKeys::Count { .. }, .. }, ..] => None,
@@ -124,7 +126,7 @@ impl CommandSpec {
         Self { key_specs, first_key_index, ..self }
     }
 
-    /// ACL categories: the command's own and those that its flags bring along.
+    /// Returns the ACL categories, including those implied by the flags.
     pub fn categories(&self) -> Category {
         let mut categories = self.extra_categories;
         let implied = [
@@ -144,12 +146,12 @@ impl CommandSpec {
         categories | if self.flags.contains(Flags::FAST) { Category::FAST } else { Category::SLOW }
     }
 
-    /// The name without its container.
+    /// Returns the name without the `container|` prefix.
     pub fn short_name(&self) -> &'static str {
         self.name.rsplit('|').next().unwrap_or(self.name)
     }
 
-    /// True when a command of `count` arguments is not too short or too long.
+    /// Returns whether `count` arguments satisfy the command's arity.
     #[inline]
     pub fn accepts(&self, count: usize) -> bool {
         let count = count as i64;
@@ -157,14 +159,15 @@ impl CommandSpec {
         if arity >= 0 { count == arity } else { count >= -arity }
     }
 
-    /// The flags as COMMAND INFO gives them: `movablekeys` follows from the key specifications.
+    /// Returns the flags that COMMAND INFO reports. `movablekeys` is derived from the key specifications.
     pub fn shown_flags(&self) -> Flags {
         let movable = self.key_specs.iter().any(|spec| spec.flags.contains(KeyFlags::INCOMPLETE))
             || self.ranges_merged().len() < self.key_specs.len();
         if movable { self.flags | Flags::MOVABLEKEYS } else { self.flags }
     }
 
-    /// First key, last key and step as old clients know them: only keys at fixed positions; zeros when there are none.
+    /// Returns the legacy (first key, last key, step) triple, which covers only keys at fixed positions. All
+    /// three are 0 if there are none.
     pub fn legacy_key_range(&self) -> (i32, i32, i32) {
         match self.ranges_merged().as_slice() {
             [] => (0, 0, 0),
@@ -173,8 +176,8 @@ impl CommandSpec {
         }
     }
 
-    /// First key, last key and step of the specifications that together are one range: a single range of any step, or
-    /// neighbours without gaps.
+    /// Returns (first key, last key, step) for the key specifications that merge into one range: a single
+    /// range with any step, or adjacent ranges without gaps.
     fn ranges_merged(&self) -> Vec<(i32, i32, i32)> {
         let alone = self.key_specs.len() == 1;
         let mut ranges: Vec<(i32, i32, i32)> = Vec::new();

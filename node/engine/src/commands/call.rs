@@ -1,4 +1,4 @@
-//! One command while it runs.
+//! The execution context of a running command.
 
 use crate::acl::{Access, Request};
 use crate::changes::Change;
@@ -12,38 +12,39 @@ use crate::resp::{Args, Reply, parse_i64};
 use crate::server::Server;
 use crate::slot::SlotIndex;
 
-/// A command either wrote its reply, or gives the error to write.
+/// `Ok` if the handler has written its reply; otherwise the error reply to send.
 pub type CommandResult = Result<(), CommandError>;
 
-/// What a handler works with. The fields are borrowed apart, so that a value found in `keys` can be written to `reply`.
+/// The context passed to a command handler. The fields are separate borrows, so a value found in `keys` can
+/// be written to `reply`.
 pub struct Call<'a> {
     pub spec: &'static CommandSpec,
-    /// The arguments, the command's name at 0 (a container's subcommand at 1).
+    /// The arguments. Index 0 is the command name, and index 1 is the subcommand of a container.
     pub args: Args<'a>,
-    /// The selected database; look keys up here, so that expiry and access are taken care of.
+    /// The selected database. Look keys up through this field, which handles expiry and access tracking.
     pub keys: Keys<'a>,
     pub reply: &'a mut Reply,
     pub session: &'a mut Session,
     pub server: &'a mut Server,
-    /// The time as of this batch of requests.
+    /// The cached time of the current batch of requests.
     pub now: Now,
     /// In a cluster, the slot that all keys of the command share.
     pub slot: Option<SlotIndex>,
-    /// The first key's hashes; take keys from [`Call::key`], which knows.
+    /// The precomputed slot and hash of the first key. [`Call::key`] uses them.
     pub first_key: Option<FirstKey>,
-    /// Number of changes made to the data, as [`Call::changed`] counts them; a write command that leaves it at 0
-    /// changed nothing.
+    /// The number of changes counted by [`Call::changed`]. A write command that leaves it at 0 has changed
+    /// nothing.
     pub dirty: u64,
-    /// The reply is an error, which was counted where it arose.
+    /// The reply is an error that has already been counted in the error statistics.
     pub has_failed: bool,
-    /// Whether what the command does is replicated; see [`Call::replicate`].
+    /// Whether the command's effects are replicated; see [`Call::replicate`].
     pub is_replicated: bool,
-    /// The command has given other words to replicate than its own.
+    /// The handler has supplied rewritten commands to replicate instead of the original arguments.
     pub replicates_itself: bool,
 }
 
 impl<'a> Call<'a> {
-    /// The key in argument `index`, hashed.
+    /// Returns the hashed key at argument `index`.
     #[inline(always)]
     pub fn key(&self, index: usize) -> HashedKey<'a> {
         let bytes = self.args.get(index);
@@ -53,12 +54,13 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// True while the client has yet to say the password.
+    /// Returns whether the client still has to authenticate.
     pub fn is_unauthenticated(&self) -> bool {
         self.server.access.is_unauthenticated(self.session)
     }
 
-    /// Whether the client's user may read every key with this command, as it has to where their names can't be known.
+    /// Returns whether the client's user may read all keys with this command. This is required when the key
+    /// names are not known in advance.
     pub fn may_read_all_keys(&self) -> bool {
         let (user, name) = (&self.session.user, self.spec.name.as_bytes());
         user.is_unrestricted()
@@ -68,7 +70,7 @@ impl<'a> Call<'a> {
             })
     }
 
-    /// A key of this command, hashed.
+    /// Hashes a key of this command, reusing the command's slot if it is known.
     #[inline]
     pub fn hash_key(&self, bytes: &'a [u8]) -> HashedKey<'a> {
         match self.slot {
@@ -77,13 +79,13 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Tell that a key was changed: every command does, once for each key and event.
+    /// Records a change to a key. Every write command must call this once for each key and event.
     #[inline]
     pub fn changed(&mut self, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
         self.changed_in(self.keys.db, class, event, key);
     }
 
-    /// The same in another database than the selected one.
+    /// Like [`Call::changed`], but for a key in database `db`.
     #[inline]
     pub fn changed_in(&mut self, db: usize, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
         self.dirty += 1;
@@ -95,7 +97,8 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Note a second event of a change that was counted already, such as the expiry of a value just stored.
+    /// Records an additional event for a change that is already counted, such as the expiry set on a newly
+    /// stored value.
     #[inline]
     pub fn noted(&mut self, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
         if self.server.changes.are_wanted() {
@@ -103,7 +106,8 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Count a change that clients watching or waiting for the key need not notice, and publish its event.
+    /// Counts a change and publishes its keyspace event, without signalling clients that watch or are blocked
+    /// on the key.
     #[inline]
     pub fn notified(&mut self, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
         self.dirty += 1;
@@ -112,13 +116,13 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Count a change that has no event to be published, but concerns clients that watch the key.
+    /// Counts a change that has no keyspace event but must still signal clients that watch the key.
     #[inline]
     pub fn altered(&mut self, key: &HashedKey<'_>) {
         self.changed(EventClass::empty(), "", key);
     }
 
-    /// Note what happened to whole databases.
+    /// Records a change that affects entire databases.
     pub fn changed_all(&mut self, change: Change) {
         if self.server.changes.are_wanted() {
             self.server.take_effects(self.keys.keyspace);
@@ -126,7 +130,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    // Out of line: while events are not needed, a change is to cost one test and no more.
+    // Not inlined, so that a change costs only one branch while nothing consumes events.
     #[inline(never)]
     fn note(
         &mut self,
@@ -138,18 +142,19 @@ impl<'a> Call<'a> {
     ) {
         self.server.take_effects(self.keys.keyspace);
         if self.session.flags.contains(SessionFlags::SLOT_IMPORT) {
-            // Nobody knows the key here, and the node that sends it has published the event.
+            // No client can see a key that is still being imported, and the source node has already published
+            // the event.
             return;
         }
         let tracked = altered && self.server.tracking.wants(key);
         self.server.changes.note(db, class, event, key, altered, tracked);
     }
 
-    /// See that a value may have `total_bytes`, of which `added_bytes` are new: one that fits only if most others go is
-    /// refused before any of them does.
+    /// Checks that a value may grow by `added_bytes` to `total_bytes`. A value that would fit only by
+    /// evicting most other keys is rejected before any eviction.
     ///
     /// # Errors
-    /// Redis's error when too much memory is in use.
+    /// Redis's `OOM` error if there is not enough memory.
     #[inline]
     pub fn check_room(&self, total_bytes: u64, added_bytes: u64) -> CommandResult {
         let has_room = self.keys.are_done_again()
@@ -157,7 +162,7 @@ impl<'a> Call<'a> {
         if has_room { Ok(()) } else { Err(CommandError::OUT_OF_MEMORY) }
     }
 
-    /// Argument `index` as an integer.
+    /// Parses argument `index` as an integer.
     ///
     /// # Errors
     /// Redis's `value is not an integer or out of range`.
@@ -166,7 +171,7 @@ impl<'a> Call<'a> {
         parse_i64(self.args.get(index)).ok_or(CommandError::NOT_AN_INTEGER)
     }
 
-    /// True when argument `index` is this word, in upper or lower case.
+    /// Returns whether argument `index` equals `word`, ignoring case.
     #[inline]
     pub fn is_word(&self, index: usize, word: &str) -> bool {
         self.args.get(index).eq_ignore_ascii_case(word.as_bytes())

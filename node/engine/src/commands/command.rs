@@ -1,4 +1,4 @@
-//! A row of the command table: what a command is, and the function that runs it.
+//! A row of the command table: a command's specification and its handler.
 
 use super::TABLES;
 use super::call::{Call, CommandResult};
@@ -7,7 +7,7 @@ use crate::command_table::{Category, CommandError, CommandSpec, Flags, Group, Ke
 /// The function that runs a command.
 pub type Handler = fn(&mut Call<'_>) -> CommandResult;
 
-/// A command. Rows are constants in the files of their functions.
+/// A command table row. Rows are constants, defined in the same file as their handlers.
 #[derive(Debug)]
 pub struct Command {
     pub spec: CommandSpec,
@@ -16,12 +16,12 @@ pub struct Command {
 }
 
 impl Command {
-    /// A row without keys, flags and subcommands.
+    /// Creates a row without keys, flags or subcommands.
     pub const fn new(name: &'static str, arity: i32, group: Group, handler: Handler) -> Self {
         Self { spec: CommandSpec::new(name, arity, group), handler, subcommands: &[] }
     }
 
-    /// A command that only holds subcommands.
+    /// Creates a container command, which only groups subcommands.
     pub const fn container(name: &'static str, group: Group, subcommands: &'static [Command]) -> Self {
         let spec = CommandSpec {
             subcommands_count: subcommands.len(),
@@ -31,61 +31,61 @@ impl Command {
         Self { spec, handler: no_subcommand, subcommands }
     }
 
-    /// Let a command that holds subcommands also be called without one.
+    /// Sets the handler that runs when a container is called without a subcommand.
     pub const fn alone(self, handler: Handler) -> Self {
         Self { spec: CommandSpec { arity: -1, ..self.spec }, handler, ..self }
     }
 
-    /// Set the flags.
     pub const fn flags(self, flags: Flags) -> Self {
         Self { spec: CommandSpec { flags, ..self.spec }, ..self }
     }
 
-    /// Set the key specifications.
+    /// Sets the key specifications.
     pub const fn keys(self, key_specs: &'static [KeySpec]) -> Self {
         Self { spec: self.spec.with_keys(key_specs), ..self }
     }
 
-    /// Say that the other arguments decide whether there is a key at the first one's place.
+    /// Declares that the argument at the first key's index is not always a key.
     pub const fn first_key_varies(self) -> Self {
         Self { spec: CommandSpec { first_key_index: None, ..self.spec }, ..self }
     }
 
-    /// Set the function that finds the keys where the specifications can't.
+    /// Sets the function that finds the keys where key specifications are not enough.
     pub const fn finds_keys(self, key_finder: KeyFinder) -> Self {
         Self { spec: CommandSpec { key_finder: Some(key_finder), ..self.spec }, ..self }
     }
 
-    /// Set since when Redis has it and what it does, in our own words.
+    /// Sets the Redis version that introduced the command, and its summary. Summaries are our own text, not
+    /// copied from Redis.
     pub const fn about(self, since: &'static str, summary: &'static str) -> Self {
         Self { spec: CommandSpec { since, summary, ..self.spec }, ..self }
     }
 
-    /// Set the arguments, in the form that [`CommandSpec::usage`] describes.
+    /// Sets the argument syntax, in the format described at [`CommandSpec::usage`].
     pub const fn usage(self, usage: &'static str) -> Self {
         Self { spec: CommandSpec { usage, ..self.spec }, ..self }
     }
 
-    /// Set the hints for clients and proxies.
+    /// Sets the command tips for clients and proxies.
     pub const fn tips(self, tips: &'static [&'static str]) -> Self {
         Self { spec: CommandSpec { tips, ..self.spec }, ..self }
     }
 
-    /// Replace the ACL categories that the group brings along.
+    /// Overrides the ACL categories implied by the group.
     pub const fn with_categories(self, extra_categories: Category) -> Self {
         Self { spec: CommandSpec { extra_categories, ..self.spec }, ..self }
     }
 }
 
 fn no_subcommand(_call: &mut Call<'_>) -> CommandResult {
-    // The dispatcher refuses a container without a known subcommand before it comes here.
+    // Unreachable in practice: the dispatcher rejects a container without a known subcommand.
     Err(CommandError::SYNTAX)
 }
 
-/// Number of rows, subcommands included, that there may be.
+/// Maximum number of rows, including subcommands.
 const ROWS_MAX: usize = 1_024;
 
-/// The functions by the numbers of their rows. Known when the program is built, so that finding one is a single load.
+/// The handlers, indexed by command id. Built at compile time, so a lookup is a single load.
 static HANDLERS: [Handler; ROWS_MAX] = {
     let mut handlers: [Handler; ROWS_MAX] = [no_subcommand; ROWS_MAX];
     let mut rows = 0;
@@ -101,7 +101,8 @@ static HANDLERS: [Handler; ROWS_MAX] = {
     handlers
 };
 
-/// Put the functions of a table behind the first `rows`, each row's subcommands after it; returns how many there are now.
+/// Stores the handlers of `table` starting at index `rows`, each followed by its subcommands. Returns the new
+/// row count.
 const fn put(handlers: &mut [Handler; ROWS_MAX], mut rows: usize, table: &[Command]) -> usize {
     let mut index = 0;
     while index < table.len() {
@@ -112,7 +113,7 @@ const fn put(handlers: &mut [Handler; ROWS_MAX], mut rows: usize, table: &[Comma
     rows
 }
 
-/// The function of the command with this number in the registry.
+/// Returns the handler of the command with this registry id.
 #[inline]
 pub fn handler(id: usize) -> Handler {
     HANDLERS[id]

@@ -1,4 +1,4 @@
-//! Conditions on the string that a key holds: IFEQ, IFNE, IFDEQ and IFDNE of SET and DELEX.
+//! The IFEQ, IFNE, IFDEQ and IFDNE conditions of SET and DELEX, which compare a key's string value.
 
 use crate::command_table::CommandError;
 use twox_hash::XxHash3_64;
@@ -6,16 +6,16 @@ use twox_hash::XxHash3_64;
 use super::text::bytes_of;
 use crate::keyspace::Value;
 
-/// Length of a digest in its text form.
+/// Length of a digest in hexadecimal digits.
 const DIGEST_DIGITS: usize = 16;
 
 const NO_DIGEST: CommandError = CommandError::text("ERR must be exactly 16 hexadecimal characters");
 
-/// What the string is compared with.
+/// A condition on a string value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Comparison<'a> {
     operand: Operand<'a>,
-    /// Whether the condition holds if they are equal, or if they are not.
+    /// True for IFEQ and IFDEQ, false for IFNE and IFDNE.
     wants_equal: bool,
 }
 
@@ -26,7 +26,7 @@ enum Operand<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    /// The condition that a word names, with the argument behind it.
+    /// Parses a condition from its keyword and operand. Returns `None` for any other keyword.
     pub fn from_words(word: &[u8], operand: &'a [u8]) -> Option<Self> {
         let (operand, wants_equal) = match word.to_ascii_uppercase().as_slice() {
             b"IFEQ" => (Operand::String(operand), true),
@@ -38,15 +38,15 @@ impl<'a> Comparison<'a> {
         Some(Self { operand, wants_equal })
     }
 
-    /// Whether the condition holds where there is no string: nothing equals it.
+    /// Returns whether the condition holds for a missing key, which equals nothing.
     pub fn holds_for_missing(self) -> bool {
         !self.wants_equal
     }
 
-    /// Whether the condition holds for a string.
+    /// Returns whether the condition holds for `value`.
     ///
     /// # Errors
-    /// What should be a digest is too long or too short for one.
+    /// The digest operand has the wrong length.
     pub fn holds_for(self, value: Value<'_>) -> Result<bool, CommandError> {
         let equal = match self.operand {
             Operand::String(expected) => *bytes_of(value) == *expected,
@@ -57,7 +57,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// The digest of a string, as DIGEST gives it: XXH3 in hexadecimal digits.
+/// Returns the digest of a string as DIGEST reports it: XXH3 in hexadecimal.
 pub(super) fn digest(value: Value<'_>) -> String {
     format!("{:0DIGEST_DIGITS$x}", XxHash3_64::oneshot(&bytes_of(value)))
 }
@@ -68,7 +68,8 @@ mod tests {
 
     #[test]
     fn digests_are_xxh3_without_a_seed() {
-        // The first is in the algorithm's specification, the others were made with the Python package `xxhash`.
+        // The first value is from the XXH3 specification. The others were generated with the Python package
+        // `xxhash`.
         for (text, expected) in
             [("", "2d06800538d394c2"), ("12345", "f34099ede96b5581"), ("hello world", "d447b1ea40e6988b")]
         {

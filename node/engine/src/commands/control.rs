@@ -1,17 +1,17 @@
-//! Commands that Python answers.
+//! Commands that are forwarded to Python.
 
 use super::call::{Call, CommandResult};
 use crate::clients::{ControlRequest, Waiting};
 use crate::command_table::{Flags, Group};
 use crate::commands::Command;
 
-/// Hand the command to Python; the connection waits for the answer.
+/// Forwards the command to Python as a control request. The connection waits for the reply.
 ///
 /// # Errors
-/// Too many commands are waiting for Python already.
+/// Too many control requests are already pending.
 pub(super) fn to_python(call: &mut Call<'_>) -> CommandResult {
     let mut argv = call.args.to_vec();
-    // Clients may have to call it by another name, which Python knows nothing of.
+    // Restore the original name, because Python does not know about `rename-command`.
     for (word, name) in argv.iter_mut().zip(call.spec.name.split('|')) {
         *word = name.to_ascii_uppercase().into_bytes();
     }
@@ -28,7 +28,7 @@ pub(super) fn to_python(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// SHUTDOWN; in the middle of a script, only what saves nothing.
+/// SHUTDOWN. While a script is busy, only NOSAVE and ABORT are allowed.
 fn shutdown(call: &mut Call<'_>) -> CommandResult {
     let saves =
         !(1..call.args.len()).any(|index| call.is_word(index, "NOSAVE") || call.is_word(index, "ABORT"));
@@ -48,7 +48,6 @@ const SHUTDOWN: Flags = Flags::ADMIN
 const REPLICAOF: Flags =
     Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::STALE).union(Flags::NO_ASYNC_LOADING);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("shutdown", -1, Group::Server, shutdown)
         .flags(SHUTDOWN)

@@ -1,20 +1,21 @@
-//! What a change to a collection leaves behind.
+//! Cleanup after a collection has been modified.
 
 use super::call::Call;
 use crate::config::EventClass;
 use crate::keyspace::HashedKey;
 
-/// What an edit left behind.
+/// The state of a collection after an edit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Edited {
-    /// No members: the key is to be removed.
+    /// The collection is empty, so its key must be removed.
     Emptied,
     Filled,
-    /// A hash with fields that expire, or that has none any more.
+    /// A hash whose field expiries need tracking: it has expiring fields, or has just lost its last one.
     WithExpiries,
 }
 
-/// Remove the key of a collection that was emptied, and note the event; have active expiry look after a hash's fields.
+/// Finishes an edit. Removes an emptied collection and records the `del` event, or updates active expiry for
+/// a hash's fields.
 #[inline]
 pub(super) fn end_edit(call: &mut Call<'_>, key: &HashedKey<'_>, edited: Edited) {
     match edited {

@@ -1,4 +1,4 @@
-//! Running a command: its handler, and what is counted and replicated after it.
+//! Executes a command: calls its handler, then replicates its effects and updates the statistics.
 
 use crate::clients::{Session, SessionFlags, Waiting};
 use crate::clock::ticks;
@@ -13,16 +13,16 @@ use crate::server::clients::Executed;
 use crate::server::observe::{self, Finished};
 use crate::slot::SlotIndex;
 
-/// What became of a request.
+/// The result of executing a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was answered, or will be when what the session now waits for has come.
+    /// The request was executed. Its reply is written, or will be when the session's wait ends.
     Done,
-    /// It was not run: the session waits, and then the request is run again.
+    /// The request is blocked. It is executed again when the session's wait ends.
     Postponed,
 }
 
-/// Run the command and count it.
+/// Runs a command's handler and updates the statistics.
 #[inline]
 #[expect(clippy::too_many_arguments, reason = "they are what the two callers have, each its own borrow")]
 pub fn execute(
@@ -39,7 +39,7 @@ pub fn execute(
     execute_as(keyspace, server, session, reply, args, entry, slot, first_key, run)
 }
 
-/// The same with another function than the command's own.
+/// Like [`execute`], but calls `run` instead of the command's own handler.
 #[inline]
 #[expect(clippy::too_many_arguments, reason = "they are what the two callers have, each its own borrow")]
 pub fn execute_as(
@@ -103,7 +103,7 @@ pub fn execute_as(
     }
     session.last_command = Some(spec);
     if session.waiting == Waiting::Keys {
-        // It is shown when it comes, and counted when it is answered.
+        // MONITOR shows a blocked command when it arrives; the statistics count it when it completes.
         if is_shown {
             observe::feed_monitors(server, session, reply, spec, args);
         }
@@ -115,7 +115,7 @@ pub fn execute_as(
         return Outcome::Postponed;
     }
     if let Err(error) = result {
-        // A handler may have written a part before it failed.
+        // Discard any partial reply that the handler wrote before it failed.
         reply.truncate(mark);
         reply.error_bytes(error.as_bytes());
         server.stats.count_error(error.code());

@@ -1,4 +1,4 @@
-//! Deadlines among a command's arguments: how long a key lives.
+//! Parses the expiry times in command arguments.
 
 use super::call::Call;
 use crate::command_table::CommandError;
@@ -6,7 +6,7 @@ use crate::config::EventClass;
 use crate::keyspace::{HashedKey, NewExpiry};
 use crate::resp::Args;
 
-/// How an argument expresses a time.
+/// The format of a time argument: its unit, and whether it is relative or absolute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TimeForm {
     seconds: bool,
@@ -23,7 +23,7 @@ impl TimeForm {
     /// Unix time in milliseconds: PXAT, PEXPIREAT.
     pub const UNIX_MILLISECONDS: Self = Self { seconds: false, relative: false };
 
-    /// The form that an option of SET announces.
+    /// Returns the format for one of the keywords EX, PX, EXAT and PXAT.
     pub fn from_word(word: &[u8]) -> Option<Self> {
         let forms: [(&[u8], Self); 4] = [
             (b"EX", Self::SECONDS),
@@ -34,17 +34,18 @@ impl TimeForm {
         forms.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(word)).map(|(_, form)| form)
     }
 
-    /// A deadline in this form: the inverse of reading it, with seconds rounded to the nearest.
+    /// Converts an absolute deadline to this format. Seconds are rounded to the nearest.
     pub fn express(self, deadline_ms: i64, now_ms: i64) -> i64 {
         let time_ms = if self.relative { deadline_ms.saturating_sub(now_ms).max(0) } else { deadline_ms };
         if self.seconds { time_ms.saturating_add(500) / 1_000 } else { time_ms }
     }
 }
 
-/// Argument `index` as a deadline, in Unix milliseconds; it must be positive, as SET and its like demand.
+/// Parses argument `index` as a deadline in Unix milliseconds. The value must be positive, as SET and similar
+/// commands require.
 ///
 /// # Errors
-/// The argument is no integer, not positive, or beyond the end of time.
+/// The argument is not an integer, is not positive, or overflows.
 pub(super) fn positive_deadline(call: &Call<'_>, index: usize, form: TimeForm) -> Result<i64, CommandError> {
     let value = call.integer(index)?;
     deadline(call, value, form)
@@ -52,11 +53,11 @@ pub(super) fn positive_deadline(call: &Call<'_>, index: usize, form: TimeForm) -
         .ok_or_else(|| CommandError::invalid_expire(call.spec.name))
 }
 
-/// Argument `index` as a deadline, in Unix milliseconds; it may be in the past but not negative, as commands on fields of
-/// hashes demand.
+/// Parses argument `index` as a deadline in Unix milliseconds. It may be in the past but not negative, as the
+/// hash field commands require.
 ///
 /// # Errors
-/// The argument is no integer, negative, or beyond the end of time.
+/// The argument is not an integer, is negative, or overflows.
 pub(super) fn deadline_not_negative(
     call: &Call<'_>,
     index: usize,
@@ -68,10 +69,11 @@ pub(super) fn deadline_not_negative(
         .ok_or_else(|| CommandError::invalid_expire(call.spec.name))
 }
 
-/// Argument `index` as a deadline, in Unix milliseconds; one in the past is as good as any, as EXPIRE has it.
+/// Parses argument `index` as a deadline in Unix milliseconds. Past and negative values are allowed, as in
+/// EXPIRE.
 ///
 /// # Errors
-/// The argument is no integer or beyond the ends of time.
+/// The argument is not an integer, or overflows.
 pub(super) fn any_deadline(call: &Call<'_>, index: usize, form: TimeForm) -> Result<i64, CommandError> {
     let value = call.integer(index)?;
     deadline(call, value, form).ok_or_else(|| CommandError::invalid_expire(call.spec.name))
@@ -82,7 +84,7 @@ fn deadline(call: &Call<'_>, value: i64, form: TimeForm) -> Option<i64> {
     if form.relative { value_ms.checked_add(call.now.unix_ms()) } else { Some(value_ms) }
 }
 
-/// What an option says about a key's expiry.
+/// The expiry option of a command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum ExpiryOption {
     #[default]
@@ -91,15 +93,15 @@ pub(super) enum ExpiryOption {
     Keep,
     /// PERSIST
     Persist,
-    /// EX and its like: the time is in argument `index`.
+    /// EX, PX, EXAT or PXAT, with the time in argument `index`.
     At { form: TimeForm, index: usize },
 }
 
 impl ExpiryOption {
-    /// What becomes of the expiry when a value is stored with this option.
+    /// Returns the expiry for a value that is stored with this option.
     ///
     /// # Errors
-    /// As [`positive_deadline`].
+    /// See [`positive_deadline`].
     pub fn for_new_value(self, call: &Call<'_>) -> Result<NewExpiry, CommandError> {
         match self {
             Self::Unsaid | Self::Persist => Ok(NewExpiry::None),
@@ -108,7 +110,8 @@ impl ExpiryOption {
         }
     }
 
-    /// The word that introduces a replicated deadline: the client's own if it means the same, as in Redis.
+    /// Returns the PXAT keyword for the replicated command. If the client sent PXAT, its spelling is kept, as
+    /// in Redis.
     pub fn replicated_word(self, args: Args<'_>) -> &[u8] {
         match self {
             Self::At { form: TimeForm::UNIX_MILLISECONDS, index } => args.get(index - 1),
@@ -117,7 +120,7 @@ impl ExpiryOption {
     }
 }
 
-/// Remove a key because the deadline it was just given is over.
+/// Removes a key whose newly set deadline is already in the past.
 pub(super) fn remove_as_expired(call: &mut Call<'_>, key: &HashedKey<'_>) {
     if call.keys.remove(key) {
         call.keys.keyspace.stats.expired += 1;

@@ -1,11 +1,11 @@
-//! HELP of the commands that hold subcommands.
+//! The HELP subcommand of container commands.
 
 use super::call::{Call, CommandResult};
 use super::registry;
 use crate::command_table::{Entry, Flags, Group};
 use crate::commands::Command;
 
-/// `container HELP`: the container's rows in the command table, arguments and summary.
+/// `container HELP`: lists each subcommand's syntax and summary from the command table.
 fn help(call: &mut Call<'_>) -> CommandResult {
     let name = call.spec.name.split('|').next().unwrap_or_default();
     let Some(container) = registry().find(name.as_bytes()) else {
@@ -23,7 +23,7 @@ fn help(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The row of a container's HELP.
+/// Returns the command table row for a container's HELP subcommand.
 pub(super) const fn row(name: &'static str, group: Group, since: &'static str) -> Command {
     Command::new(name, 2, group, help)
         .flags(Flags::LOADING.union(Flags::STALE))

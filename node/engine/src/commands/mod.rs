@@ -1,8 +1,8 @@
-//! The commands: one function each, one row each in its file's table. What any of them may need is in this folder; the
-//! commands themselves are in folders by what they work on.
+//! The command handlers. Each command has one handler and one row in its file's table. Shared helpers are in
+//! this folder; the commands are in subfolders by data type or subsystem.
 //!
-//! To add a command: write its function beside related ones, add its row to that file's `TABLE`; a new file's table is
-//! listed in its folder's `TABLES`, a new folder's in [`TABLES`].
+//! To add a command, write its handler next to related ones and add a row to that file's `TABLE`. List a new
+//! file's table in its folder's `TABLES`, and a new folder's tables in [`TABLES`].
 
 pub mod blocking;
 pub mod call;
@@ -52,7 +52,7 @@ use std::sync::OnceLock;
 use crate::command_table::{Entry, Registry};
 use crate::resp::Args;
 
-/// The tables of all folders.
+/// The command tables of all folders.
 const TABLES: &[&[&[Command]]] = &[
     #[cfg(test)]
     &[blocking::tests::TABLE],
@@ -78,20 +78,21 @@ const TABLES: &[&[&[Command]]] = &[
     transaction::TABLES,
 ];
 
-/// All rows, each followed by its subcommands: in the order of their numbers.
+/// Returns all rows in id order, each container followed by its subcommands.
 fn rows() -> impl Iterator<Item = &'static Command> {
     let rows = TABLES.iter().copied().flatten().copied().flatten();
     rows.flat_map(|row| std::iter::once(row).chain(row.subcommands))
 }
 
-/// The commands that there are, by name and number.
+/// Returns the registry of all commands.
 #[inline]
 pub fn registry() -> &'static Registry {
     static REGISTRY: OnceLock<Registry> = OnceLock::new();
     REGISTRY.get_or_init(|| Registry::new(rows().map(|row| &row.spec)))
 }
 
-/// The command that a request is for whose first word names `entry`: of a container, the subcommand that it names.
+/// Resolves a request's subcommand if `entry` is a container; otherwise returns `entry`. Returns `None` for
+/// an unknown subcommand.
 #[inline]
 pub fn with_subcommand(entry: Entry, args: Args<'_>) -> Option<Entry> {
     if entry.spec.subcommands_count > 0 && args.len() > 1 {

@@ -1,4 +1,4 @@
-//! Commands that another command runs. All of them come this way: those that EXEC finds queued, and those that scripts call.
+//! Executes nested commands: those queued for EXEC and those called by scripts.
 
 use super::call::Call;
 use super::{Outcome, execute};
@@ -8,20 +8,20 @@ use crate::command_table::{Entry, FirstKey};
 use crate::resp::{Args, Reply};
 use crate::slot::SlotIndex;
 
-/// Runs commands for another one, each as a client's own command. They see the time at which the first began, however long
-/// they take: together they are one event.
+/// Runs nested commands like ordinary client commands. The clock is frozen at the start, however long they
+/// take, so that together they are atomic.
 pub(super) struct Nested {
     now: Now,
     latest: Now,
 }
 
 impl Nested {
-    /// Begin to run commands for this one.
+    /// Starts running nested commands for `call`.
     pub fn begin(call: &Call<'_>) -> Self {
         Self { now: call.server.now, latest: call.server.now }
     }
 
-    /// Run a command, which has passed the checks. Its reply is added to the outer command's.
+    /// Runs a command that has already passed the checks, and appends its reply to the outer command's.
     #[inline]
     pub fn run(
         &mut self,
@@ -38,7 +38,7 @@ impl Nested {
         outcome
     }
 
-    /// Run a command, which has passed the checks, on behalf of another session, and have its reply somewhere else.
+    /// Runs a command that has already passed the checks, with a separate session and reply buffer.
     #[inline]
     pub fn run_apart(
         &mut self,
@@ -53,7 +53,7 @@ impl Nested {
         self.hold_time(call);
     }
 
-    /// The client may cache what has been read for it.
+    /// Tracks the keys that were read, because the client may cache them.
     #[inline]
     fn remember_read(call: &mut Call<'_>, args: Args<'_>, entry: Entry, first_key: Option<FirstKey>) {
         if call.session.flags.contains(SessionFlags::TRACKING) {
@@ -63,7 +63,7 @@ impl Nested {
         }
     }
 
-    /// Let the next command see the same time.
+    /// Restores the frozen time for the next command.
     #[inline]
     fn hold_time(&mut self, call: &mut Call<'_>) {
         if call.server.now != self.now {
@@ -71,7 +71,7 @@ impl Nested {
         }
     }
 
-    /// Let the time go on.
+    /// Unfreezes the clock.
     pub fn end(self, call: &mut Call<'_>) {
         call.server.now = self.latest;
     }

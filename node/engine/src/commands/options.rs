@@ -5,7 +5,7 @@ use super::expiry::{ExpiryOption, TimeForm};
 use crate::command_table::CommandError;
 use crate::resp::Args;
 
-/// Whose options are read; each command takes only some.
+/// The command whose options are being parsed. Each command accepts a subset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Owner {
     Set,
@@ -16,13 +16,13 @@ pub(super) enum Owner {
 }
 
 impl Owner {
-    /// Whether it stores values, instead of reading them.
+    /// Returns whether the command stores values rather than reading them.
     fn stores(self) -> bool {
         matches!(self, Self::Set | Self::MSetEx | Self::HSetEx)
     }
 }
 
-/// When a value is to be stored.
+/// The condition under which a value is stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Condition<'a> {
     #[default]
@@ -31,33 +31,33 @@ pub(super) enum Condition<'a> {
     Missing,
     /// XX: the key exists.
     Exists,
-    /// IFEQ and its like: the string that the key holds is the one expected, or another.
+    /// IFEQ, IFNE, IFDEQ or IFDNE: the key's current string passes the comparison.
     Compares(Comparison<'a>),
 }
 
 impl Condition<'_> {
-    /// The condition with a second one, if they are the same.
+    /// Combines two conditions. Returns `None` if they conflict.
     fn and(self, other: Self) -> Option<Self> {
         (self == Self::Always || self == other).then_some(other)
     }
 }
 
-/// What the options say.
+/// The parsed options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Options<'a> {
     pub condition: Condition<'a>,
-    /// The same for each field of a hash: FNX and FXX.
+    /// The condition on the fields of a hash: FNX or FXX.
     pub field_condition: Condition<'a>,
-    /// GET: answer with the old value.
+    /// GET: reply with the old value.
     pub get: bool,
     pub expiry: ExpiryOption,
 }
 
 impl<'a> Options<'a> {
-    /// Read the options in arguments `first` to `end`, `end` excluded.
+    /// Parses the options in arguments `first..end`.
     ///
     /// # Errors
-    /// `syntax error` for an unknown option, one that contradicts another, and one that lacks its argument.
+    /// `syntax error` if an option is unknown, conflicts with another, or lacks its argument.
     pub fn parse(args: Args<'a>, first: usize, end: usize, owner: Owner) -> Result<Self, CommandError> {
         let mut options = Self::default();
         let mut index = first;
@@ -65,7 +65,7 @@ impl<'a> Options<'a> {
             let has_next = index + 1 < end;
             let word = args.get(index);
             if let Some(form) = TimeForm::from_word(word) {
-                // The same option twice is no contradiction: the last one counts.
+                // Repeating the same option is allowed, and the last one wins.
                 let agrees = match options.expiry {
                     ExpiryOption::Unsaid => true,
                     ExpiryOption::At { form: other, .. } => other == form,
@@ -83,7 +83,8 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// Read an option that is no time; returns how many arguments it takes, or `None` if it can't stand here.
+    /// Parses an option other than EX, PX, EXAT and PXAT. Returns the number of arguments consumed, or `None`
+    /// if the option is invalid here.
     fn plain_word(
         &mut self,
         word: &[u8],

@@ -7,19 +7,20 @@ use crate::command_table::CommandError;
 use crate::keyspace::HashedKey;
 use crate::resp::parse_i64;
 
-/// From which end of the first of several keys that has anything how many are to be taken.
+/// The parsed arguments: pop `count` elements from one end of the first non-empty key.
 pub(super) struct PopMany<E> {
-    /// The arguments that are keys.
+    /// The argument indexes of the keys.
     pub keys: Range<usize>,
     end: E,
     count: usize,
 }
 
 impl<E: Copy> PopMany<E> {
-    /// Read the arguments from the number of keys, argument `first`, on; `end_named` says which end an argument names.
+    /// Parses the arguments, starting with `numkeys` at index `first`. `end_named` parses the argument that
+    /// selects the end.
     ///
     /// # Errors
-    /// In Redis's words, for numbers below one and what does not belong there.
+    /// Redis's errors for a count below 1 and for invalid syntax.
     pub fn parse<'a>(
         call: &Call<'a>,
         first: usize,
@@ -34,10 +35,11 @@ impl<E: Copy> PopMany<E> {
         Ok(Self { keys, end, count })
     }
 
-    /// Take from the first key that has anything; false if none has. `take_from` says the same of one key.
+    /// Pops from the first non-empty key. Returns false if all keys are empty. `take_from` does the same for
+    /// a single key.
     ///
     /// # Errors
-    /// One of the keys before that holds something else.
+    /// A key before the first non-empty one holds the wrong type.
     pub fn take(
         &self,
         call: &mut Call<'_>,
@@ -53,20 +55,21 @@ impl<E: Copy> PopMany<E> {
     }
 }
 
-/// The arguments behind the one that says how many of them are keys; they may be more than there are.
+/// Parses `numkeys` at `index` and returns the range of the key arguments. The range may extend past the last
+/// argument.
 ///
 /// # Errors
-/// The number is not above zero.
+/// `numkeys` is not positive.
 fn keys_counted(call: &Call<'_>, index: usize) -> Result<Range<usize>, CommandError> {
     let count = above_zero(call.args.get(index));
     let count = count.ok_or(CommandError::text("ERR numkeys should be greater than 0"))?;
     Ok(index + 1..(index + 1).saturating_add(count))
 }
 
-/// What `COUNT count` at the end of the arguments says; one, if it is not there.
+/// Parses an optional trailing `COUNT count`. The default is 1.
 ///
 /// # Errors
-/// The number is not above zero; something else stands there, or more.
+/// The count is not positive, or there are other trailing arguments.
 fn count_option(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
     let mut count = None;
     let mut index = index;

@@ -1,4 +1,4 @@
-//! What of a command is replicated.
+//! Controls what a command writes to the replication stream.
 
 use super::call::Call;
 use crate::command_table::CommandSpec;
@@ -6,16 +6,16 @@ use crate::keyspace::HashedKey;
 use crate::resp::Args;
 
 impl Call<'_> {
-    /// Replicate these words instead of the command's own; to be called as often as needed.
+    /// Replicates the given command instead of the original one. May be called several times.
     ///
-    /// A command that has changed something is replicated as it came, unless it calls this. It has to if it could do
-    /// something else when run again, at another time or by another node: because it is random, depends on the clock, or
-    /// blocks. Where the words are costly to make, ask [`Call::is_replicated`] first.
+    /// By default, a command that changes data is replicated verbatim. A handler must call this if replaying
+    /// the command later or on another node could give a different result: because it is random, depends on
+    /// the clock, or blocks. If the arguments are expensive to build, check [`Call::is_replicated`] first.
     pub fn replicate(&mut self, words: &[&[u8]]) {
         self.replicate_in(self.keys.db, words);
     }
 
-    /// The same for what was done in database `db`.
+    /// Like [`Call::replicate`], but for database `db`.
     pub fn replicate_in(&mut self, db: usize, words: &[&[u8]]) {
         self.replicates_itself = true;
         if self.is_replicated {
@@ -24,7 +24,7 @@ impl Call<'_> {
         }
     }
 
-    /// [`Call::replicate`], with words that do not lie in a row.
+    /// Like [`Call::replicate`], but takes the arguments from an iterator.
     pub fn replicate_words<'w>(&mut self, words: impl ExactSizeIterator<Item = &'w [u8]>) {
         self.replicates_itself = true;
         if self.is_replicated {
@@ -33,7 +33,7 @@ impl Call<'_> {
         }
     }
 
-    /// Replicate that a key expires at a Unix time in milliseconds.
+    /// Replicates a key's expiry as PEXPIREAT with a Unix time in milliseconds.
     pub fn replicate_expiry(&mut self, key: &HashedKey<'_>, deadline_ms: i64) {
         if !self.is_replicated {
             return;
@@ -42,7 +42,8 @@ impl Call<'_> {
         self.replicate(&[b"PEXPIREAT", key.bytes, digits.format(deadline_ms).as_bytes()]);
     }
 
-    /// Replicate a command on fields of a hash: the words in front of them, and the fields. Nothing, if there are none.
+    /// Replicates a hash field command: the leading arguments followed by `fields`. Replicates nothing if
+    /// `fields` is empty.
     pub fn replicate_fields(&mut self, words: &[&[u8]], fields: &[&[u8]]) {
         self.replicate_nothing();
         if self.is_replicated && !fields.is_empty() {
@@ -50,7 +51,7 @@ impl Call<'_> {
         }
     }
 
-    /// The same, with FIELDS and the number of fields before them.
+    /// Like [`Call::replicate_fields`], but inserts `FIELDS numfields` before the fields.
     pub fn replicate_counted_fields(&mut self, words: &[&[u8]], fields: &[&[u8]]) {
         if !self.is_replicated {
             return;
@@ -60,13 +61,13 @@ impl Call<'_> {
         self.replicate_fields(&[words, &count].concat(), fields);
     }
 
-    /// Replicate nothing of this command but what it gives [`Call::replicate`].
+    /// Suppresses verbatim replication. Only the commands passed to [`Call::replicate`] are replicated.
     pub fn replicate_nothing(&mut self) {
         self.replicates_itself = true;
     }
 
-    /// Replicate a published message, as replicas have subscribers of their own. In a cluster the nodes send it to each
-    /// other.
+    /// Replicates a published message, because replicas have their own subscribers. In a cluster, the nodes
+    /// forward messages to each other instead.
     pub fn replicate_message(&mut self) {
         if self.is_replicated && self.server.stream.are_messages_wanted() && !self.server.identity.cluster {
             if self.server.renamed.is_none() {
@@ -76,7 +77,8 @@ impl Call<'_> {
         }
     }
 
-    /// The command is over: replicate what it has changed, after the keys it found expired, unless it has done so itself.
+    /// Finishes replication after a command. Appends the deletions of keys that it found expired, and then
+    /// the command itself if it changed data and was not rewritten.
     #[inline]
     pub(crate) fn replicate_changes(&mut self) {
         self.server.replicate_effects(self.keys.keyspace);
@@ -90,7 +92,8 @@ impl Call<'_> {
     }
 }
 
-/// A request by the command's own name, which replicas and files know, whatever clients have to call it.
+/// Returns the arguments with the command's original name, which replicas and the AOF need regardless of
+/// `rename-command`.
 fn own_words<'a>(spec: &CommandSpec, args: Args<'a>) -> Vec<&'a [u8]> {
     let name = spec.name.split('|').next().unwrap_or_default().as_bytes();
     std::iter::once(name).chain(args.iter_from(1)).collect()
@@ -103,8 +106,8 @@ mod tests {
     use super::super::registry;
     use crate::command_table::{CommandSpec, Flags};
 
-    /// Commands that write and are replicated as they came: run again on the same data, at whatever time, they do the
-    /// same.
+    /// Write commands that are replicated verbatim, because replaying them on the same data always gives the
+    /// same result.
     const AS_THEY_CAME: &str = "append bitfield copy decr decrby del flushall flushdb function|delete \
         function|flush function|load function|restore georadius georadiusbymember geosearchstore hmset hset \
         incr incrby linsert lmove lpop lpush lpushx lrem lset ltrim move mset msetnx persist pfadd pfdebug \
@@ -113,8 +116,8 @@ mod tests {
         xgroup|destroy xgroup|setid xsetid zadd zdiffstore zincrby zpopmax zpopmin zrangestore \
         zrem zremrangebylex zremrangebyrank zremrangebyscore";
 
-    /// Commands that write and replicate their effect, always or where it may depend on the time, on another command or on
-    /// random numbers.
+    /// Write commands that replicate their effects, either always or when the result may depend on the time,
+    /// on another command or on randomness.
     const IN_OTHER_WORDS: &str = "bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin cluster|flushslot delex \
         delifeq expire expireat geoadd getdel getex getset hdel hexpire hexpireat hgetdel hgetex hincrby hincrbyfloat hpersist hpexpire \
         hpexpireat hsetex hsetnx incrbyfloat increx lmpop migrate msetex pexpire pexpireat psetex restore restore-asking set setex sort \

@@ -1,4 +1,4 @@
-//! Drawing members of a collection at random.
+//! Random sampling of collection members.
 
 use std::collections::HashSet;
 
@@ -6,13 +6,13 @@ use super::call::Call;
 use crate::clock::Rng;
 use crate::command_table::CommandError;
 
-/// Members that one command draws with repeats: more would only fill memory with them.
+/// Maximum number of members that one command may sample with replacement. More would only exhaust memory.
 const REPEATS_MAX: u64 = 10_000_000;
 
-/// Argument `index` as a number of members to draw; negative when they may repeat.
+/// Parses argument `index` as the number of members to sample. A negative count allows repeats.
 ///
 /// # Errors
-/// It is no integer, or the one that has no opposite.
+/// The argument is not an integer, or is `i64::MIN`, which cannot be negated.
 pub(super) fn sampling_count(call: &Call<'_>, index: usize) -> Result<i64, CommandError> {
     match call.integer(index)? {
         i64::MIN => Err(CommandError::new(format!(
@@ -24,20 +24,20 @@ pub(super) fn sampling_count(call: &Call<'_>, index: usize) -> Result<i64, Comma
     }
 }
 
-/// How many members a negative count asks for.
+/// Returns the number of members that a negative count requests.
 ///
 /// # Errors
-/// Too many.
+/// The count exceeds `REPEATS_MAX`.
 pub(super) fn checked_repeats(count: i64) -> Result<usize, CommandError> {
     let repeats = count.unsigned_abs();
     if repeats > REPEATS_MAX { Err(CommandError::VALUE_OUT_OF_RANGE) } else { Ok(repeats as usize) }
 }
 
-/// `count` different numbers below `bound` in increasing order, every choice as likely as the next; `count` is at most
-/// `bound`.
+/// Returns a uniform sample of `count` distinct numbers below `bound`, in increasing order. `count` must not
+/// exceed `bound`.
 ///
-/// Source: Knuth, The Art of Computer Programming, volume 2, algorithm S, for many; Bentley and Floyd, "Programming
-/// pearls: a sample of brilliance", 1987, for few.
+/// Large samples use Algorithm S from Knuth, The Art of Computer Programming, volume 2. Small samples use
+/// Bentley and Floyd, "Programming pearls: a sample of brilliance", 1987.
 pub(super) fn sample(rng: &mut Rng, bound: usize, count: usize) -> Vec<usize> {
     if count >= bound / 4 {
         let mut drawn = Vec::with_capacity(count);

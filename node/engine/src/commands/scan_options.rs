@@ -1,4 +1,4 @@
-//! What SCAN, HSCAN, SSCAN and ZSCAN have in common: cursors and options.
+//! Cursor and option parsing shared by SCAN, HSCAN, SSCAN and ZSCAN.
 
 use super::call::Call;
 use crate::command_table::CommandError;
@@ -7,7 +7,7 @@ use crate::keyspace::ValueType;
 use crate::resp::{Args, parse_i64, until_nul};
 use crate::slot::SlotIndex;
 
-/// Elements that a scan looks at by default.
+/// The default COUNT.
 const COUNT_DEFAULT: usize = 10;
 
 const TYPES: [ValueType; 6] = [
@@ -19,7 +19,7 @@ const TYPES: [ValueType; 6] = [
     ValueType::Stream,
 ];
 
-/// What is scanned; some options are for one of them only.
+/// The target of a scan. Some options are valid for only one target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scanned {
     Keys,
@@ -30,23 +30,23 @@ pub(super) enum Scanned {
     SortedSet,
 }
 
-/// What a scan's options say.
+/// The parsed options of a scan.
 pub(super) struct ScanOptions<'a> {
     pub count: usize,
-    /// None: all elements.
+    /// The MATCH pattern. `None` matches all elements.
     pub pattern: Option<&'a [u8]>,
     pub value_type: Option<ValueType>,
-    /// SLOT of CLUSTERSCAN: the only slot to look at.
+    /// The SLOT option of CLUSTERSCAN, which restricts the scan to one slot.
     pub slot: Option<SlotIndex>,
     /// NOVALUES of HSCAN or NOSCORES of ZSCAN.
     pub names_only: bool,
 }
 
 impl<'a> ScanOptions<'a> {
-    /// Read the options from argument `first` on.
+    /// Parses the options starting at argument `first`.
     ///
     /// # Errors
-    /// An unknown option, one that lacks its argument or is for another command, a count that is not positive.
+    /// An option is unknown, lacks its argument or belongs to another command, or the count is not positive.
     pub fn parse(args: Args<'a>, first: usize, scanned: Scanned) -> Result<Self, CommandError> {
         let mut options =
             Self { count: COUNT_DEFAULT, pattern: None, value_type: None, slot: None, names_only: false };
@@ -87,14 +87,14 @@ impl<'a> ScanOptions<'a> {
         Ok(options)
     }
 
-    /// Whether an element is asked for.
+    /// Returns whether an element matches the MATCH pattern.
     #[inline]
     pub fn matches(&self, element: &[u8]) -> bool {
         self.pattern.is_none_or(|pattern| glob::matches(pattern, element, false))
     }
 }
 
-/// Argument `index` as a cursor.
+/// Parses argument `index` as a cursor.
 ///
 /// # Errors
 /// Redis's `invalid cursor`.
@@ -110,7 +110,8 @@ fn parse_type(name: &[u8]) -> Result<ValueType, CommandError> {
         .ok_or_else(|| CommandError::new([b"ERR unknown type name '", until_nul(name), b"'"].concat()))
 }
 
-/// Read a cursor as C's `strtoull` does, which Redis falls back to for what is no canonical integer.
+/// Parses a cursor. Like Redis, falls back to the rules of C's `strtoull` if the text is not a canonical
+/// integer.
 fn parse_cursor(text: &[u8]) -> Option<u64> {
     if let Some(value) = parse_i64(text) {
         return u64::try_from(value).ok();

@@ -1,4 +1,5 @@
-//! SENTINEL, for programs that ask sentinels where the primary is. A cluster's plain port answers; Python knows the members.
+//! SENTINEL, for clients that discover the primary through Sentinel. It is served on a cluster's plain port
+//! and forwarded to Python, which tracks membership.
 
 use super::call::{Call, CommandResult};
 use super::control::to_python;
@@ -6,7 +7,7 @@ use super::help;
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::{Command, Handler};
 
-/// Hand the command to Python, if this node is behind a plain port.
+/// Forwards the command to Python if this node is behind a plain port.
 fn ask_python(call: &mut Call<'_>) -> CommandResult {
     if call.server.is_member && !call.server.identity.cluster {
         return to_python(call);
@@ -14,7 +15,8 @@ fn ask_python(call: &mut Call<'_>) -> CommandResult {
     Err(CommandError::text("ERR unknown command 'SENTINEL': only the plain port of a cluster answers it"))
 }
 
-/// CKQUORUM master-name: whether the hosts that decide can be reached, which is what this host has its lease from.
+/// CKQUORUM master-name: checks that a quorum of voters is reachable. This host's lease shows that, because
+/// the quorum grants it.
 fn ckquorum(call: &mut Call<'_>) -> CommandResult {
     if call.server.lease.is_over() {
         let mut text = b"NOQUORUM ".to_vec();
@@ -29,7 +31,6 @@ const fn row(name: &'static str, arity: i32, handler: Handler) -> Command {
     Command::new(name, arity, Group::Sentinel, handler).flags(Flags::LOADING.union(Flags::STALE))
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::container(
     "sentinel",
     Group::Sentinel,

@@ -1,4 +1,4 @@
-//! String values as commands read and make them.
+//! Helpers for reading, creating and replying with string values.
 
 use std::borrow::Cow;
 
@@ -7,26 +7,26 @@ use crate::command_table::CommandError;
 use crate::keyspace::{EntryRef, NewValue, Value, ValueType};
 use crate::resp::{Args, Reply, parse_i64};
 
-/// Digits of the longest 64-bit integer, its sign included.
+/// Maximum length of a 64-bit integer in decimal, including the sign.
 const INTEGER_BYTES_MAX: usize = 20;
 
-/// The value of a string.
+/// Returns the string value of an entry.
 ///
 /// # Errors
-/// WRONGTYPE if the key holds something else.
+/// WRONGTYPE if the key holds another type.
 #[inline]
 pub(super) fn string_value<'a>(entry: &EntryRef<'a>) -> Result<Value<'a>, CommandError> {
     if entry.value_type() == ValueType::String { Ok(entry.value()) } else { Err(CommandError::WRONG_TYPE) }
 }
 
-/// Write a string value as a bulk string.
+/// Writes an entry's string value as a bulk string.
 #[inline]
 pub(super) fn reply_value(reply: &mut Reply, entry: &EntryRef<'_>) -> CommandResult {
     reply_string(reply, string_value(entry)?);
     Ok(())
 }
 
-/// Write a string as a bulk string.
+/// Writes a value as a bulk string.
 #[inline]
 pub(super) fn reply_string(reply: &mut Reply, value: Value<'_>) {
     match value {
@@ -36,7 +36,8 @@ pub(super) fn reply_string(reply: &mut Reply, value: Value<'_>) {
     }
 }
 
-/// An argument as a value to be stored: as an integer if it is one in canonical form; a long one without copying it.
+/// Converts an argument to a value for storing. A canonical integer is stored as an integer, and a large
+/// argument is not copied.
 #[inline]
 pub(super) fn new_value(args: Args<'_>, index: usize) -> NewValue<'_> {
     let bytes = args.get(index);
@@ -51,7 +52,7 @@ pub(super) fn new_value(args: Args<'_>, index: usize) -> NewValue<'_> {
     }
 }
 
-/// Length of a string in bytes, as STRLEN returns it.
+/// Returns the length of a string in bytes, as STRLEN does.
 #[inline]
 pub(super) fn length_of(value: Value<'_>) -> usize {
     match value {
@@ -61,7 +62,7 @@ pub(super) fn length_of(value: Value<'_>) -> usize {
     }
 }
 
-/// The bytes of a string.
+/// Returns the bytes of a string.
 pub(super) fn bytes_of(value: Value<'_>) -> Cow<'_, [u8]> {
     match value {
         Value::Int(value) => Cow::Owned(itoa::Buffer::new().format(value).as_bytes().to_vec()),
@@ -70,7 +71,7 @@ pub(super) fn bytes_of(value: Value<'_>) -> Cow<'_, [u8]> {
     }
 }
 
-/// A string as an integer, if it is one in canonical form.
+/// Returns a string as an integer, if it is one in canonical form.
 #[inline]
 pub(super) fn integer_of(value: Value<'_>) -> Option<i64> {
     match value {

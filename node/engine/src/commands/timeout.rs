@@ -1,32 +1,32 @@
-//! How long a command waits at most.
+//! Timeout arguments of blocking commands.
 
 use crate::clock::Now;
 use crate::command_table::CommandError;
 use crate::long_double::LongDouble;
 use crate::resp::parse_i64;
 
-/// How long a command waits at most.
+/// The timeout of a blocking command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeout {
-    /// On the monotonic clock, in microseconds; `None`: it waits for ever.
+    /// The deadline on the monotonic clock, in microseconds. `None` means no timeout.
     pub(super) deadline_us: Option<u64>,
 }
 
 impl Timeout {
-    /// A timeout in seconds, with a fraction; 0 is none.
+    /// Parses a timeout in seconds, which may be fractional. 0 means no timeout.
     ///
     /// # Errors
-    /// Redis's, for what is no number, negative or out of range.
+    /// Redis's errors for a value that is not a number, negative or out of range.
     pub fn from_seconds(text: &[u8], now: Now) -> Result<Self, CommandError> {
         const NO_FLOAT: CommandError = CommandError::text("ERR timeout is not a float or out of range");
         let seconds = LongDouble::parse(text).ok_or(NO_FLOAT)?;
         Self::new(seconds.ceil_product(1_000).ok_or(OUT_OF_RANGE)?, now)
     }
 
-    /// A timeout in milliseconds; 0 is none.
+    /// Parses a timeout in milliseconds. 0 means no timeout.
     ///
     /// # Errors
-    /// Redis's, for what is no integer, negative or out of range.
+    /// Redis's errors for a value that is not an integer, negative or out of range.
     pub fn from_milliseconds(text: &[u8], now: Now) -> Result<Self, CommandError> {
         const NO_INTEGER: CommandError = CommandError::text("ERR timeout is not an integer or out of range");
         Self::new(parse_i64(text).ok_or(NO_INTEGER)?, now)

@@ -4,20 +4,22 @@
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AofSettings {
     pub on: bool,
-    /// The folder of its files in the node's directory, and what their names begin with.
+    /// The AOF directory inside the node's directory (`appenddirname`), and the prefix of its file names
+    /// (`appendfilename`).
     pub folder: String,
     pub prefix: String,
     pub fsync: Fsync,
-    /// Syncs are left out while an image is being written.
+    /// Skip fsync while a snapshot is being written (`no-appendfsync-on-rewrite`).
     pub spare_disk: bool,
-    /// Growth in percent since the last rewrite that makes for the next one, from some size on; 0: never.
+    /// The growth since the last rewrite, in percent, that triggers the next one once the AOF has reached
+    /// `rewrite_min_bytes`. 0 disables automatic rewrites.
     pub rewrite_percentage: i64,
     pub rewrite_min_bytes: u64,
-    /// A command that is not whole at the end of the last file is cut off at the start.
+    /// At startup, truncate an incomplete command at the end of the last file.
     pub load_truncated: bool,
-    /// A rewrite leaves an image, not commands.
+    /// A rewrite produces an RDB snapshot as the base file instead of commands.
     pub image_as_base: bool,
-    /// Lines between the commands say when these were written.
+    /// Write timestamp annotations between commands.
     pub timestamps: bool,
 }
 
@@ -38,7 +40,7 @@ impl Default for AofSettings {
     }
 }
 
-/// When what was written is made to last.
+/// The `appendfsync` policy: when written data is made durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fsync {
     /// Before the command's reply is sent.
@@ -46,6 +48,6 @@ pub enum Fsync {
     /// About once a second.
     #[default]
     EverySecond,
-    /// When the system likes to.
+    /// Whenever the operating system flushes its buffers.
     No,
 }

@@ -1,19 +1,20 @@
-//! When memory is defragmented, and how much of the thread's time that may take.
+//! Settings of active defragmentation: when it runs and how much CPU time it may use.
 
-/// The settings `activedefrag` and `active-defrag-*`. Fragmentation is what lies unused between keys, in percent of what
-/// they take.
+/// The settings `activedefrag` and `active-defrag-*`. Fragmentation is the unused memory between keys, as a
+/// percentage of the memory that the keys use.
 #[derive(Clone, Copy, Debug)]
 pub struct DefragmentationSettings {
     pub active: bool,
-    /// Unused bytes that are no reason to begin.
+    /// This many fragmented bytes are tolerated without starting defragmentation.
     pub ignore_bytes: u64,
-    /// Fragmentation from which on it begins, and from which on it takes the most time.
+    /// The fragmentation at which defragmentation starts (lower) and at which it uses its maximum CPU share
+    /// (upper).
     pub threshold_lower: i64,
     pub threshold_upper: i64,
-    /// Percent of the time at these.
+    /// The CPU share, in percent, at the lower and the upper threshold.
     pub cycle_min: i64,
     pub cycle_max: i64,
-    /// Microseconds for which clients wait at once.
+    /// The length of one cycle in microseconds, during which clients are not served.
     pub cycle_us: i64,
 }
 
@@ -32,7 +33,7 @@ impl Default for DefragmentationSettings {
 }
 
 impl DefragmentationSettings {
-    /// Percent of the time that it may take at this fragmentation.
+    /// Returns the allowed CPU share, in percent, at the given fragmentation.
     pub fn time_percent(&self, fragmentation: u64) -> u64 {
         let (lower, upper) = (self.threshold_lower, self.threshold_upper.max(self.threshold_lower + 1));
         let above = i64::try_from(fragmentation).unwrap_or(i64::MAX).clamp(lower, upper) - lower;

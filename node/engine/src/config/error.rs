@@ -1,24 +1,25 @@
-//! Why a setting could not be changed.
+//! Errors from changing a setting.
 
 use super::kinds::Reason;
 
-/// Why a setting could not be changed, with the setting's name as it was given or as it is.
+/// The reason a setting could not be changed. Holds the setting's name, either as given or in its canonical
+/// form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigError {
     /// There is no such setting.
     Unknown(Vec<u8>),
-    /// It can only be given at the start.
+    /// The setting can only be set at startup.
     Immutable(Vec<u8>),
-    /// Clients may not change it.
+    /// Clients may not change the setting.
     Protected(Vec<u8>),
-    /// The setting was named twice.
+    /// The setting was given twice.
     Duplicate(Vec<u8>),
-    /// The value is not of its kind or out of range.
+    /// The value has the wrong type or is out of range.
     Invalid { name: &'static str, reason: Reason },
 }
 
 impl ConfigError {
-    /// What CONFIG SET answers, without its code.
+    /// Returns the error message of CONFIG SET, without the error code.
     pub fn message(&self) -> Vec<u8> {
         let failed = |name: &[u8], reason: &str| {
             let mut text = b"CONFIG SET failed (possibly related to argument '".to_vec();
@@ -42,7 +43,7 @@ impl ConfigError {
     }
 }
 
-/// A name as Redis quotes it: up to the first NUL.
+/// Truncates a name at its first NUL, as Redis does when it quotes it.
 fn quotable(name: &[u8]) -> &[u8] {
     name.split(|byte| *byte == 0).next().unwrap_or_default()
 }

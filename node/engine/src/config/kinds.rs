@@ -1,11 +1,11 @@
-//! The kinds of settings and how their values are read and shown.
+//! The types of settings, and how their values are parsed and formatted.
 
 use std::borrow::Cow;
 
 use super::Config;
 use super::memory_size::parse_memory;
 
-/// Why a value is refused, in Redis's words.
+/// The reason a value is rejected, worded as in Redis.
 pub type Reason = Cow<'static, str>;
 
 const ONE_OF: &str = "argument(s) must be one of the following: ";
@@ -14,7 +14,7 @@ const FLAG: &str = "yes, no";
 type Get<T> = fn(&Config) -> T;
 type Field<T> = fn(&mut Config) -> &mut T;
 
-/// Where a setting lies in [`Config`], what values it takes and how they are written.
+/// The type of a setting: its field in [`Config`], its valid values and their format.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     Integer {
@@ -23,7 +23,7 @@ pub enum Kind {
         min: i64,
         max: i64,
     },
-    /// Bytes, written with an optional unit.
+    /// A size in bytes, with an optional unit.
     Memory {
         get: Get<u64>,
         field: Field<u64>,
@@ -38,45 +38,46 @@ pub enum Kind {
         get: fn(&Config) -> &str,
         field: Field<String>,
     },
-    /// Any bytes, NUL among them.
+    /// Arbitrary bytes, including NUL.
     Secret {
         get: fn(&Config) -> &[u8],
         field: Field<Vec<u8>>,
     },
-    /// A value of its own shape.
+    /// A value with a custom format.
     Other {
         get: Get<String>,
         set: fn(&mut Config, &str) -> Result<(), Reason>,
     },
-    /// Accepted for compatibility; only the values given are.
+    /// A setting that has no effect and exists only for compatibility. Its value must satisfy `allowed`.
     Inert {
         default: &'static str,
         allowed: Allowed,
     },
 }
 
-/// Which values an inert setting takes.
+/// The values that an inert setting accepts.
 #[derive(Clone, Copy, Debug)]
 pub enum Allowed {
     Any,
-    /// A host's name or address.
+    /// A host name or IP address.
     Host,
     Flag,
-    /// One of these words.
+    /// One of these keywords.
     Words(&'static [&'static str]),
-    /// A whole number in this range.
+    /// An integer in this inclusive range.
     Range(i64, i64),
-    /// Words of SHUTDOWN, with one space between them.
+    /// SHUTDOWN options, separated by single spaces.
     Shutdown,
-    /// The default only, because another value would promise what is not done; the reason it is refused with.
+    /// Only the default, because any other value would promise unimplemented behaviour. Holds the reason for
+    /// rejecting other values.
     Default(&'static str),
 }
 
 impl Kind {
-    /// Read `value` into the configuration.
+    /// Parses `value` and stores it in the configuration.
     ///
     /// # Errors
-    /// The reason, in Redis's words.
+    /// The reason the value is invalid, worded as in Redis.
     pub fn set(&self, name: &'static str, config: &mut Config, value: &str) -> Result<(), Reason> {
         match self {
             Self::Integer { field, min, max, .. } => *field(config) = parse_in(value, *min, *max)?,
@@ -94,7 +95,7 @@ impl Kind {
         Ok(())
     }
 
-    /// The present value, as CONFIG GET shows it.
+    /// Returns the current value as CONFIG GET reports it.
     pub fn get(&self, name: &str, config: &Config) -> String {
         match self {
             Self::Integer { get, .. } => get(config).to_string(),
@@ -112,14 +113,14 @@ impl Kind {
 }
 
 impl Kind {
-    /// The values that it takes, for people; empty if they have a shape of their own.
+    /// Returns a human-readable description of the valid values, or an empty string for a custom format.
     pub fn range(&self) -> String {
         match self {
             Self::Integer { min, max, .. } => between(i128::from(*min), i128::from(*max)),
             Self::Memory { min, max, .. } => between(i128::from(*min), i128::from(*max)),
             Self::Flag { .. } => FLAG.to_owned(),
             Self::Text { .. } | Self::Secret { .. } => String::new(),
-            // It names its words when it refuses another one.
+            // An enum setting lists its valid keywords in the error for an invalid value.
             Self::Other { set, .. } => match set(&mut Config::default(), "\u{1}") {
                 Err(reason) => reason.strip_prefix(ONE_OF).unwrap_or_default().to_owned(),
                 Ok(()) => String::new(),
@@ -140,7 +141,7 @@ impl Allowed {
         }
     }
 
-    /// The value as it is shown.
+    /// Validates a value and returns its canonical form.
     fn read(&self, value: &str, default: &str) -> Result<String, Reason> {
         Ok(match self {
             Self::Any => value.to_owned(),
@@ -155,21 +156,21 @@ impl Allowed {
     }
 }
 
-/// The one of these words that `value` is, in upper or lower case.
+/// Returns the keyword that equals `value`, ignoring case.
 ///
 /// # Errors
-/// It is none of them.
+/// No keyword matches.
 pub fn parse_word(value: &str, words: &[&'static str]) -> Result<&'static str, Reason> {
     let known = words.iter().copied().find(|word| word.eq_ignore_ascii_case(value));
     known.ok_or_else(|| one_of(words))
 }
 
-/// The refusal of a word that is none of these.
+/// Returns the error for a value that is none of the given keywords.
 pub fn one_of(words: &[&str]) -> Reason {
     format!("{ONE_OF}{}", words.join(", ")).into()
 }
 
-/// A range for people: a limit that only comes from the size of a number is none to them.
+/// Formats a range for people. Bounds that are merely the limits of the integer type are omitted.
 fn between(min: i128, max: i128) -> String {
     let has_end = max < i128::from(i32::MAX);
     match (min > i128::from(i32::MIN), has_end) {
@@ -181,12 +182,12 @@ fn between(min: i128, max: i128) -> String {
 }
 
 fn parse_host(value: &str) -> Result<&str, Reason> {
-    /// The longest name that there can be.
+    /// Maximum length of a host name.
     const HOST_BYTES_MAX: usize = 255;
     if value.len() > HOST_BYTES_MAX {
         return Err("Hostnames must be less than 256 characters".into());
     }
-    // Addresses of version 6 have colons.
+    // Colons are allowed for IPv6 addresses.
     if value.bytes().any(|byte| !byte.is_ascii_alphanumeric() && !b"-.:".contains(&byte)) {
         return Err("Hostnames may only contain alphanumeric characters, hyphens or dots".into());
     }
@@ -201,10 +202,10 @@ fn parse_flag(value: &str) -> Result<bool, Reason> {
     }
 }
 
-/// A whole number from `min` to `max`.
+/// Parses an integer in `min..=max`.
 ///
 /// # Errors
-/// The reason, in Redis's words.
+/// The reason the value is invalid, worded as in Redis.
 pub fn parse_in(value: &str, min: i64, max: i64) -> Result<i64, Reason> {
     let number =
         crate::resp::parse_i64(value.as_bytes()).ok_or("argument couldn't be parsed into an integer")?;
@@ -222,7 +223,7 @@ fn parse_memory_in(value: &str, min: u64, max: u64) -> Result<u64, Reason> {
     Err(format!("argument must be between {min} and {max} inclusive").into())
 }
 
-/// How the node ends, as words in the order in which they are shown; `default` when there is nothing to say.
+/// Parses SHUTDOWN options and returns them in canonical order, or `default` if there are none.
 fn parse_shutdown(value: &str) -> Result<String, Reason> {
     const WORDS: &[&str] = &["default", "save", "nosave", "now", "force", "safe", "failover"];
     let given = value.split(' ').map(|word| parse_word(word, WORDS)).collect::<Result<Vec<_>, _>>()?;

@@ -1,17 +1,18 @@
-//! What the settings say about loaded values.
+//! Derives the limits and options for loading values from the configuration.
 
 use super::Config;
 use crate::collections::list::Fill;
 use crate::collections::{HashLimits, SetLimits};
 use crate::rdb::read::{LoadLimits, LoadOptions};
 
-/// No string is longer than this, whatever the setting: structures keep lengths in 31 bits.
+/// The hard limit on string length, regardless of the setting: data structures store lengths in 31 bits.
 const STRING_BYTES_MAX: u64 = (1 << 31) - 1;
-/// No setting lowers the limit below this: strings may have been made when it was higher.
+/// The limit for loading never drops below this, because strings may have been created under a higher
+/// setting.
 const STRING_BYTES_MIN: u64 = 512 << 20;
 
 impl LoadLimits {
-    /// What the settings say.
+    /// Returns the limits that the configuration specifies.
     pub fn of(config: &Config) -> Self {
         let packed = &config.packed;
         let entries = |setting: i64| usize::try_from(setting).unwrap_or(0);
@@ -35,7 +36,8 @@ impl LoadLimits {
 }
 
 impl LoadOptions {
-    /// What the settings say, and until when keys and fields are left out.
+    /// Returns the options that the configuration specifies. Keys and fields that expired before
+    /// `expired_before_ms` are skipped.
     pub fn of(config: &Config, expired_before_ms: i64) -> Self {
         Self { limits: LoadLimits::of(config), expired_before_ms, later_versions: config.rdb_later_versions }
     }

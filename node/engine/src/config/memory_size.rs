@@ -1,10 +1,10 @@
-//! Numbers of bytes as people write them.
+//! Parses and formats human-readable memory sizes.
 
 use std::fmt;
 
 use super::kinds::Reason;
 
-/// Bytes, or a share of `maxmemory`.
+/// A size in bytes, or a percentage of `maxmemory`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemoryShare {
     Bytes(u64),
@@ -12,10 +12,10 @@ pub enum MemoryShare {
 }
 
 impl MemoryShare {
-    /// Read a number of bytes with its unit, or a percentage.
+    /// Parses a size with an optional unit, or a percentage.
     ///
     /// # Errors
-    /// The reason, in Redis's words.
+    /// The reason the value is invalid, worded as in Redis.
     pub fn parse(text: &str) -> Result<Self, Reason> {
         const NEITHER: &str = "argument must be a memory or percent value";
         let Some(percent) = text.strip_suffix('%') else {
@@ -29,7 +29,7 @@ impl MemoryShare {
         }
     }
 
-    /// The bytes it means while `maxmemory` is so much; `None`: no limit.
+    /// Returns the limit in bytes for the given `maxmemory`, or `None` if there is no limit.
     pub fn of(self, maxmemory: u64) -> Option<u64> {
         let bytes = match self {
             Self::Bytes(bytes) => bytes,
@@ -48,8 +48,8 @@ impl fmt::Display for MemoryShare {
     }
 }
 
-/// Read a number of bytes: `100`, `10k` (1000), `10kb` (1024), `1mb`, `2gb`, in upper or lower case. As in Redis,
-/// a number that is left out is 0.
+/// Parses a size in bytes, ignoring case: `100`, `10k` (k = 1000), `10kb` (kb = 1024), `1mb`, `2gb`. As in
+/// Redis, a missing number counts as 0.
 pub fn parse_memory(text: &str) -> Option<u64> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let number: u64 = if digits == 0 { 0 } else { text[..digits].parse().ok()? };
@@ -66,7 +66,7 @@ pub fn parse_memory(text: &str) -> Option<u64> {
     number.checked_mul(unit)
 }
 
-/// A number of bytes for people: `1.50M`.
+/// Formats a size for people, for example `1.50M`.
 pub fn format_memory(bytes: u64) -> String {
     let units = [("T", 1u64 << 40), ("G", 1 << 30), ("M", 1 << 20), ("K", 1 << 10)];
     match units.iter().find(|(_, size)| bytes >= *size) {

@@ -1,4 +1,4 @@
-//! Settings, under Redis's names.
+//! The node's settings, named as in Redis.
 
 mod append_only;
 mod defragmentation;
@@ -36,157 +36,162 @@ use crate::glob;
 use crate::tls::TlsSettings;
 use crate::version::{REDIS_VERSION, Version};
 
-/// The settings of a node. Rows in [`settings`] give them names, kinds and ranges.
+/// The settings of a node. The rows in [`settings`] define their names, types and ranges.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Bytes; 0: no limit.
+    /// In bytes; 0 means no limit.
     pub maxmemory: u64,
-    /// What all clients together may take.
+    /// The memory limit for all clients combined.
     pub maxmemory_clients: MemoryShare,
     pub maxmemory_policy: Policy,
     /// Keys that are never evicted.
     pub eviction_protect: Protected,
     pub maxmemory_samples: i64,
-    /// Whether shadow caches tell what other choices would bring.
+    /// Whether shadow caches estimate the effect of other eviction settings.
     pub eviction_advice: bool,
-    /// Whether more memory for keys is asked for in huge pages.
+    /// Whether new keyspace memory is requested as huge pages.
     pub huge_pages: bool,
     pub maxmemory_eviction_tenacity: i64,
     pub lfu_log_factor: i64,
     pub lfu_decay_time: i64,
     pub maxclients: i64,
-    /// What clients have to say before they are served; empty: nothing.
+    /// The default user's password; empty if none is required.
     pub requirepass: Vec<u8>,
-    /// The users, a line each, until the node has them.
+    /// The `user` directives, one per line. Held only until the node has created the users.
     pub users: Vec<u8>,
-    /// The file with the users, if there is one.
+    /// The path of the ACL file; empty if there is none.
     pub aclfile: String,
     pub acllog_max_len: i64,
-    /// A new user may listen to all channels.
+    /// Whether a new user may access all Pub/Sub channels (`acl-pubsub-default`).
     pub acl_all_channels: bool,
-    /// What this node says to its primary.
+    /// The credentials with which this node authenticates to its primary.
     pub primary_user: Vec<u8>,
     pub primary_auth: Vec<u8>,
-    /// Idle clients are closed after this many seconds; 0: never.
+    /// Idle clients are closed after this many seconds; 0 means never.
     pub timeout: i64,
-    /// Seconds; 0: off.
+    /// In seconds; 0 disables keepalive.
     pub tcp_keepalive: i64,
     pub tcp_backlog: i64,
-    /// Where clients are listened for: the first address and port, once there is one.
+    /// The first listening address. Like `port`, it is set once the node is listening.
     pub bind: String,
-    /// Written by the process that runs the engine, as the next one.
+    /// The PID file. Like `logfile`, it is written by the process that hosts the engine.
     pub pidfile: String,
     pub logfile: String,
     pub port: i64,
-    /// Where clients are listened for beside that; empty: nowhere. Who may connect is up to the next two.
+    /// The path of an additional Unix socket; empty if there is none. The next two fields control who may
+    /// connect.
     pub unixsocket: String,
     pub unixsocketgroup: String,
     pub unixsocketperm: u32,
-    /// Without a password, serve only clients on this host.
+    /// If no password is set, accept only local clients.
     pub protected_mode: bool,
-    /// Where files are: the working directory when the node started, unless it was given.
+    /// The data directory. Defaults to the working directory at startup.
     pub dir: String,
     started_in: String,
-    /// Timer ticks a second.
+    /// Timer ticks per second.
     pub hz: i64,
     pub databases: i64,
-    /// Bytes a client may have sent without completing a command.
+    /// Maximum number of bytes that a client may send without completing a command.
     pub client_query_buffer_limit: u64,
-    /// Bytes of unsent replies from which on a client's next command waits.
+    /// Backpressure: a client's next command waits while at least this many reply bytes are unsent.
     pub client_output_pause_bytes: u64,
-    /// Seconds without progress after which a client that holds buffers counts as stalled; 0: never.
+    /// A client that holds buffers counts as stalled after this many seconds without progress; 0 means never.
     pub client_stall_timeout: i64,
-    /// What may wait for one other node; 0: [`crate::links::QUEUE_BYTES_MAX`].
+    /// Maximum number of bytes queued for one peer node; 0 means [`crate::links::QUEUE_BYTES_MAX`].
     pub cluster_link_sendbuf_limit: u64,
     pub output_limits: OutputLimits,
     pub replication: ReplicationSettings,
-    /// Where clients reach this node, as a replica announces to its primary; empty: where the connection comes from.
+    /// The address that this node announces to its primary as a replica; if empty, the connection's source
+    /// address is used.
     pub replica_announce_ip: String,
     pub active_expire_effort: i64,
     pub defragmentation: DefragmentationSettings,
-    /// Data comes from another server, which decides when keys are over; here they are hidden and stay.
+    /// Data is being imported from another server, which controls expiry. Expired keys are hidden but not
+    /// removed.
     pub import_mode: bool,
-    /// Whether UNLINK, not DEL, is replicated for what was evicted, has expired, or was removed by other commands; here
-    /// all is freed lazily anyway.
+    /// Whether evictions, expiries and implicit deletions, respectively, are replicated as UNLINK instead of
+    /// DEL. Locally, memory is always freed lazily.
     pub lazyfree_lazy_eviction: bool,
     pub lazyfree_lazy_expire: bool,
     pub lazyfree_lazy_server_del: bool,
     pub proto_max_bulk_len: u64,
-    /// The longest value that clients of memcached's protocol may store.
+    /// Maximum size of a value stored through the memcached protocol.
     pub item_size_max: u64,
-    /// Whether they may end the server.
+    /// Whether memcached clients may shut the server down.
     pub memcached_shutdown: bool,
-    /// Up to which sizes collections are packed.
+    /// The size limits of the packed encodings.
     pub packed: PackedLimits,
-    /// Seconds for which a new stream knows what its producers have added, and how many entries of each.
+    /// The idempotency defaults of a new stream: how many seconds it remembers its producers' entries, and
+    /// how many per producer.
     pub stream_idmp_duration: i64,
     pub stream_idmp_maxsize: i64,
-    /// When the keyspace is saved by itself.
+    /// The save points, which trigger automatic snapshots.
     pub save: SavePoints,
-    /// The dump's name in `dir`.
+    /// The name of the dump file in `dir`.
     pub dbfilename: String,
     /// Whether strings in dumps are compressed.
     pub rdb_compression: bool,
     /// Whether dumps have a checksum.
     pub rdb_checksum: bool,
-    /// Microseconds that an image waits for each key, as if the disk were slow; of -n it is a microsecond for n keys.
+    /// A delay per key while a snapshot is written, in microseconds, to simulate a slow disk. A negative
+    /// value -n means one microsecond per n keys.
     pub rdb_key_save_delay: i64,
-    /// Whether dumps and payloads of versions that are not known are read, as far as they are understood.
+    /// Whether dumps and payloads with an unknown RDB version are loaded on a best-effort basis.
     pub rdb_later_versions: bool,
-    /// Whether a dump is synced while it is written, not only at its end.
+    /// Whether a dump is fsynced while it is being written, not only at the end.
     pub rdb_save_incremental_fsync: bool,
-    /// Whether writes are refused when there are save points and the last save has failed.
+    /// Whether writes are rejected if save points are configured and the last save failed.
     pub stop_writes_on_bgsave_error: bool,
-    /// Percentage of the thread's time that an image gets while clients are served.
+    /// The percentage of the main thread's time that a snapshot may use while clients are being served.
     pub image_cpu_share: i64,
-    /// Which events are published, and under which channels.
+    /// The keyspace events to publish, and the channels to publish them on.
     pub notify_keyspace_events: EventClass,
     pub aof: AofSettings,
     pub tls: TlsSettings,
     pub slow_log: LogLimits,
     pub large_request_log: LogLimits,
     pub large_reply_log: LogLimits,
-    /// Milliseconds; 0: off.
+    /// In milliseconds; 0 disables the latency monitor.
     pub latency_monitor_threshold: i64,
     pub latency_tracking: bool,
-    /// Keys that are remembered for clients that cache them; 0: any number.
+    /// Maximum number of keys tracked for client-side caching; 0 means no limit.
     pub tracking_table_max_keys: i64,
-    /// What INFO latencystats shows.
+    /// The percentiles that INFO latencystats reports.
     pub latency_percentiles: Percentiles,
-    /// Who may use DEBUG.
+    /// The clients that may use DEBUG.
     pub enable_debug_command: DebugAccess,
-    /// What is logged: `debug`, `verbose`, `notice`, `warning` or `nothing`.
+    /// One of `debug`, `verbose`, `notice`, `warning` and `nothing`.
     pub log_level: &'static str,
-    /// Milliseconds a script may run before others are answered BUSY.
+    /// Milliseconds that a script may run before other clients get BUSY errors.
     pub busy_reply_threshold: i64,
-    /// What scripts may use at the same time, and what functions may; 0: no limit.
+    /// The Lua memory limit, applied separately to scripts and to functions; 0 means no limit.
     pub script_memory_max: u64,
     /// The Redis version that INFO, HELLO and scripts report.
     pub redis_version: Version,
-    /// How often settings have been changed: who keeps some elsewhere looks whether they are still the same.
+    /// Incremented on every change, so that code that caches settings can detect that they are stale.
     pub changes: u64,
-    /// Settings that are accepted for compatibility and change nothing here, with their values.
+    /// The values of settings that are accepted for compatibility but have no effect.
     pub inert: Vec<(&'static str, String)>,
 }
 
-/// What one of the command logs keeps.
+/// The threshold and maximum length of a command log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogLimits {
-    /// Microseconds or bytes from which on a command is noted; negative: none is.
+    /// A command is logged from this many microseconds or bytes. A negative value disables the log.
     pub threshold: i64,
     pub max_len: i64,
 }
 
-/// Who may use DEBUG.
+/// The clients that may use DEBUG (`enable-debug-command`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DebugAccess {
     Nobody,
     Everybody,
-    /// Connections from this host.
+    /// Only connections from this host.
     Local,
 }
 
-/// The working directory; as `.` where its name is no text, which a setting has to be.
+/// Returns the working directory, or `.` if its path is not valid UTF-8, which a setting must be.
 fn current_dir() -> String {
     let path = std::env::current_dir().ok();
     path.and_then(|path| path.into_os_string().into_string().ok()).unwrap_or_else(|| ".".to_owned())
@@ -278,17 +283,18 @@ impl Default for Config {
 }
 
 impl Config {
-    /// The path to `dir`: the working directory's own name for itself, if that was moved since the start.
+    /// Returns the path of the data directory. If that is the working directory and it has been moved since
+    /// startup, returns `.`.
     pub fn directory(&self) -> &Path {
         let identity = |path: &str| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
         let is_moved = self.dir == self.started_in && identity(&self.dir) != identity(".");
         Path::new(if is_moved { "." } else { &self.dir })
     }
 
-    /// Change settings while serving, all or none.
+    /// Changes settings at run time, all or nothing.
     ///
     /// # Errors
-    /// The first setting that can't be changed; nothing is changed then.
+    /// The first setting that cannot be changed. Nothing is changed in that case.
     pub fn set_all<T: AsRef<[u8]>>(
         &mut self,
         changes: impl IntoIterator<Item = (T, T)>,
@@ -296,10 +302,10 @@ impl Config {
         self.change(changes, false)
     }
 
-    /// Settings given at the start, when immutable ones may be given too.
+    /// Applies settings at startup, when immutable settings are allowed too.
     ///
     /// # Errors
-    /// The first setting that is unknown or whose value is wrong.
+    /// The first setting that is unknown or has an invalid value.
     pub fn set_at_start<T: AsRef<[u8]>>(
         &mut self,
         changes: impl IntoIterator<Item = (T, T)>,
@@ -307,7 +313,7 @@ impl Config {
         self.change(changes, true)
     }
 
-    /// As Redis does, all names are looked at before the first value is.
+    /// Applies the changes. As in Redis, all names are validated before any value.
     fn change<T: AsRef<[u8]>>(
         &mut self,
         changes: impl IntoIterator<Item = (T, T)>,
@@ -338,7 +344,7 @@ impl Config {
         Ok(())
     }
 
-    /// Settings whose names match a glob pattern, with their values.
+    /// Returns the settings whose names match a glob pattern, with their values.
     pub fn matching(&self, pattern: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
         let is_glob = pattern.iter().any(|byte| matches!(byte, b'[' | b'*' | b'?'));
         let matches = |name: &str| {
@@ -354,12 +360,12 @@ impl Config {
         shown.map(|(row, name)| (name, row.get_bytes(self))).collect()
     }
 
-    /// The present value of a setting, as CONFIG GET shows it.
+    /// Returns the current value of a setting as CONFIG GET reports it.
     pub fn get(&self, name: &str) -> Option<String> {
         find(name.as_bytes()).map(|(row, _)| row.get(self))
     }
 
-    /// Have the settings about the use of keys mean what they say from now on.
+    /// Configures the access clock with the eviction policy, the LFU settings and `maxmemory`.
     pub fn apply_to(&self, clock: &mut AccessClock) {
         let factor = |value: i64| u32::try_from(value).unwrap_or(u32::MAX);
         clock.configure(self.maxmemory_policy, factor(self.lfu_log_factor), factor(self.lfu_decay_time));
@@ -367,18 +373,19 @@ impl Config {
     }
 }
 
-/// The row of a setting that replicas of a plain port take from their primary; see [`Setting::is_replicated`].
+/// Looks up a setting that the replicas of a plain port inherit from their primary; see
+/// [`Setting::is_replicated`].
 pub fn replicated_setting(name: &[u8]) -> Option<&'static Setting> {
     find(name).map(|(row, _)| row).filter(|row| row.is_replicated())
 }
 
-/// The row of a setting, and which of its names it was called by.
+/// Looks up a setting by name or alias, and also returns the name that matched.
 fn find(name: &[u8]) -> Option<(&'static Setting, &'static str)> {
     let named = settings().flat_map(|row| row.names().map(move |name| (row, name)));
     named.into_iter().find(|(_, known)| known.as_bytes().eq_ignore_ascii_case(name))
 }
 
-/// True for a setting whose value is a secret, or may be one, as the name is mistyped.
+/// Returns whether a setting's value is a secret. An unknown name counts as one, because it may be a typo.
 pub fn is_sensitive(name: &[u8]) -> bool {
     find(name).is_none_or(|(row, _)| row.sensitive)
 }
@@ -450,7 +457,7 @@ mod tests {
         assert_eq!(config.set_at_start([("port", "7000")]), Ok(()));
         assert_eq!(set(&mut config, &[("port", "7000"), ("bind", "")]), Ok(()));
         assert!(set(&mut config, &[("port", "7001")]).unwrap_err().contains("immutable"));
-        // Not what Valkey leaves as it is too.
+        // Settings that are also immutable in Valkey reject even their current value.
         assert!(set(&mut config, &[("databases", "16")]).unwrap_err().contains("immutable"));
     }
 

@@ -1,43 +1,43 @@
-//! `notify-keyspace-events`: classes of events, each with its letter.
+//! `notify-keyspace-events`: the event classes and their letters.
 
 use bitflags::bitflags;
 
 bitflags! {
-    /// Classes of events, with the letters of `notify-keyspace-events`.
+    /// The event classes of `notify-keyspace-events`, each documented with its letter.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub struct EventClass: u16 {
-        /// K: published under the key's name.
+        /// K: publish on `__keyspace@<db>__:<key>`.
         const KEYSPACE = 1 << 0;
-        /// E: published under the event's name.
+        /// E: publish on `__keyevent@<db>__:<event>`.
         const KEYEVENT = 1 << 1;
         /// g: commands on keys of any type.
         const GENERIC = 1 << 2;
-        /// $
+        /// $: string commands.
         const STRING = 1 << 3;
-        /// l
+        /// l: list commands.
         const LIST = 1 << 4;
-        /// s
+        /// s: set commands.
         const SET = 1 << 5;
-        /// h
+        /// h: hash commands.
         const HASH = 1 << 6;
-        /// z
+        /// z: sorted set commands.
         const SORTED_SET = 1 << 7;
-        /// x: a key's time was over.
+        /// x: a key expired.
         const EXPIRED = 1 << 8;
-        /// e: a key went to make room.
+        /// e: a key was evicted.
         const EVICTED = 1 << 9;
-        /// t
+        /// t: stream commands.
         const STREAM = 1 << 10;
         /// m: a key was not found.
         const KEY_MISS = 1 << 11;
-        /// d
+        /// d: module events.
         const MODULE = 1 << 12;
         /// n: a key was created.
         const NEW = 1 << 13;
     }
 }
 
-/// What `A` stands for: all classes but missed and new keys.
+/// The classes that `A` stands for: all except key misses and new keys.
 const ALL: EventClass = EventClass::GENERIC
     .union(EventClass::STRING)
     .union(EventClass::LIST)
@@ -49,7 +49,7 @@ const ALL: EventClass = EventClass::GENERIC
     .union(EventClass::STREAM)
     .union(EventClass::MODULE);
 
-/// Letters of the classes, in the order in which CONFIG GET shows them.
+/// The letters of the classes, in CONFIG GET order.
 const CLASSES: [(char, EventClass); 11] = [
     ('g', EventClass::GENERIC),
     ('$', EventClass::STRING),
@@ -64,11 +64,11 @@ const CLASSES: [(char, EventClass); 11] = [
     ('n', EventClass::NEW),
 ];
 
-/// Letters that are shown behind the classes.
+/// The letters that CONFIG GET lists after the classes.
 const OTHERS: [(char, EventClass); 3] =
     [('K', EventClass::KEYSPACE), ('E', EventClass::KEYEVENT), ('m', EventClass::KEY_MISS)];
 
-/// Read a word of letters; `None` when one of them stands for nothing.
+/// Parses a string of class letters. Returns `None` if a letter is unknown.
 pub fn from_letters(letters: &str) -> Option<EventClass> {
     letters.chars().try_fold(EventClass::empty(), |events, letter| {
         if letter == 'A' {
@@ -79,7 +79,7 @@ pub fn from_letters(letters: &str) -> Option<EventClass> {
     })
 }
 
-/// The letters, as CONFIG GET shows them. As in Redis, `n` is not shown beside `A`.
+/// Formats the classes as CONFIG GET does. As in Redis, `n` is omitted when `A` is present.
 pub fn letters(events: EventClass) -> String {
     let mut letters = String::new();
     let shown = |(_, event): &&(char, EventClass)| events.contains(*event);

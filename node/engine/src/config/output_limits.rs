@@ -1,19 +1,19 @@
-//! `client-output-buffer-limit`: how much a client of each class may leave unread.
+//! `client-output-buffer-limit`: the output buffer limits of each client class.
 
 use std::borrow::Cow;
 
 use super::memory_size::parse_memory;
 
-/// Limits of one class of clients; 0: none.
+/// The limits of one client class; 0 means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutputLimit {
     pub hard_bytes: u64,
     pub soft_bytes: u64,
-    /// For so long the soft limit may be passed.
+    /// How long the soft limit may be exceeded.
     pub soft_seconds: u64,
 }
 
-/// Limits of all classes.
+/// The limits of all client classes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutputLimits {
     pub normal: OutputLimit,
@@ -33,10 +33,10 @@ impl Default for OutputLimits {
 }
 
 impl OutputLimits {
-    /// These limits changed by a text of `class hard soft seconds`, for any number of classes.
+    /// Returns these limits updated from `text`, which holds any number of `class hard soft seconds` groups.
     ///
     /// # Errors
-    /// The reason, in Redis's words.
+    /// The reason the value is invalid, worded as in Redis.
     pub fn changed_by(mut self, text: &str) -> Result<Self, Cow<'static, str>> {
         let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
         if !words.len().is_multiple_of(4) {
@@ -62,7 +62,7 @@ impl OutputLimits {
         Ok(self)
     }
 
-    /// All limits, as CONFIG GET shows them.
+    /// Formats all limits as CONFIG GET does.
     pub fn text(&self) -> String {
         let classes = [("normal", self.normal), ("slave", self.replica), ("pubsub", self.pubsub)];
         let shown = classes.map(|(name, limit)| {

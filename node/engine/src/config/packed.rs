@@ -1,27 +1,28 @@
-//! Up to which sizes collections are kept in their packed forms.
+//! The size limits of the packed encodings of collections.
 
-/// Limits of the packed forms; beyond them a collection is converted.
+/// The limits of the packed encodings. A collection that exceeds them is converted to its full encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PackedLimits {
     pub hash_max_listpack_entries: i64,
-    /// Bytes of one field or value.
+    /// Maximum size of a field or value, in bytes.
     pub hash_max_listpack_value: u64,
-    /// Elements of a list's node; negative: its size, from -1 (4 KiB) to -5 (64 KiB).
+    /// Maximum number of elements in a list node. A negative value sets a size instead, from -1 (4 KiB) to -5
+    /// (64 KiB).
     pub list_max_listpack_size: i64,
-    /// Nodes at either end of a list that are not compressed; 0: none is.
+    /// The number of uncompressed nodes at each end of a list; 0 disables compression.
     pub list_compress_depth: i64,
     pub set_max_intset_entries: i64,
     pub set_max_listpack_entries: i64,
-    /// Bytes of one member.
+    /// Maximum size of a member, in bytes.
     pub set_max_listpack_value: i64,
     pub zset_max_listpack_entries: i64,
-    /// Bytes of one member.
+    /// Maximum size of a member, in bytes.
     pub zset_max_listpack_value: u64,
-    /// Bytes up to which a HyperLogLog is sparse.
+    /// Maximum size of a sparse HyperLogLog, in bytes.
     pub hll_sparse_max_bytes: u64,
-    /// Bytes of a stream's node; 0: any number.
+    /// Maximum size of a stream node, in bytes; 0 means no limit.
     pub stream_node_max_bytes: u64,
-    /// Entries of a stream's node; 0: any number.
+    /// Maximum number of entries in a stream node; 0 means no limit.
     pub stream_node_max_entries: i64,
 }
 

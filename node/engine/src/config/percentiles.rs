@@ -13,10 +13,10 @@ impl Default for Percentiles {
 }
 
 impl Percentiles {
-    /// Read numbers with blanks between them.
+    /// Parses space-separated numbers.
     ///
     /// # Errors
-    /// The reason, in Redis's words.
+    /// The reason the value is invalid, worded as in Redis.
     pub fn parse(text: &str) -> Result<Self, Cow<'static, str>> {
         let read = |word: &str| {
             let number: Option<f64> = word.parse().ok().filter(|number: &f64| !number.is_nan());
@@ -29,7 +29,7 @@ impl Percentiles {
         text.split(' ').filter(|word| !word.is_empty()).map(read).collect::<Result<_, _>>().map(Self)
     }
 
-    /// The numbers with blanks between them.
+    /// Formats the numbers, separated by spaces.
     pub fn text(&self) -> String {
         self.0.iter().map(f64::to_string).collect::<Vec<_>>().join(" ")
     }

@@ -1,31 +1,33 @@
-//! Settings of replication.
+//! Replication settings.
 
 use super::Config;
 
 const BACKLOG_BYTES_DEFAULT: u64 = 10 << 20;
 
-/// Whether writes are confirmed before replicas have them.
+/// When the reply to a write is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consistency {
-    /// At once.
+    /// Immediately, without waiting for replicas.
     Eventual,
-    /// When `ack-replicas` replicas have acknowledged them.
+    /// After `ack-replicas` replicas have acknowledged the write.
     Acknowledged,
 }
 
-/// How this node replicates.
+/// The replication settings of a node.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicationSettings {
-    /// Bytes at the end of the stream that are kept for replicas that come back, and seconds without any replica after
-    /// which they are dropped; 0: never.
+    /// The size of the replication backlog, and the seconds without any replica after which it is freed (0
+    /// means never).
     pub backlog_bytes: u64,
     pub backlog_ttl_s: i64,
     pub ping_period_s: i64,
     pub timeout_s: i64,
-    /// Seconds in which replicas may join one that waits for an image, and how many need no more waiting; 0: any.
+    /// The seconds that a full sync waits for more replicas to join, and the number of replicas that ends the
+    /// wait early (0 means no limit).
     pub sync_delay_s: i64,
     pub sync_replicas_max: i64,
-    /// Replicas that have to be heard of within `min_replicas_max_lag` seconds for writes to be taken; 0: none.
+    /// Writes are accepted only if this many replicas have responded within `min_replicas_max_lag` seconds; 0
+    /// disables the check.
     pub min_replicas_to_write: i64,
     pub min_replicas_max_lag: i64,
     pub read_only: bool,
@@ -34,7 +36,8 @@ pub struct ReplicationSettings {
     pub announced: bool,
     pub announce_port: i64,
     pub consistency: Consistency,
-    /// Replicas that have to acknowledge a write before it is confirmed, and how long that may take, in milliseconds.
+    /// The number of replicas that must acknowledge a write before its reply is sent, and the timeout for
+    /// that in milliseconds.
     pub ack_replicas: i64,
     pub ack_timeout_ms: i64,
 }
@@ -63,8 +66,8 @@ impl Default for ReplicationSettings {
 }
 
 impl Config {
-    /// The size of the replication backlog in effect. The backlog counts towards `maxmemory`, so the default size is limited to a
-    /// quarter of that, and any other size to half.
+    /// Returns the effective size of the replication backlog. The backlog counts towards `maxmemory`, so the
+    /// default size is capped at a quarter of it, and any other size at half.
     #[inline]
     pub fn backlog_bytes(&self) -> u64 {
         match (self.maxmemory, self.replication.backlog_bytes) {

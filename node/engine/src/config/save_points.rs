@@ -1,16 +1,17 @@
-//! Save points: after how many seconds and changes the keyspace is saved.
+//! Save points: the elapsed time and number of changes that trigger a snapshot.
 
 use std::fmt;
 
-/// Seconds by which the nodes of a host spread their saves: a quarter of what a point says, within these.
+/// Bounds of the window over which the nodes of a host stagger their saves. The window is a quarter of the
+/// save point's interval.
 const SPREAD_MIN_S: f64 = 5.0;
 const SPREAD_MAX_S: f64 = 60.0;
 
-/// The value of the setting `save`.
+/// The value of the `save` setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SavePoints(Vec<SavePoint>);
 
-/// Save when the last one was so many seconds ago and there were so many changes since.
+/// Triggers a save after `seconds` have passed since the last one, if there were at least `changes` changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct SavePoint {
     seconds: i64,
@@ -18,7 +19,7 @@ struct SavePoint {
 }
 
 impl SavePoint {
-    /// Seconds until a node saves that has this `place` on its host, from 0 to 1.
+    /// Returns the interval in seconds for a node with the given stagger fraction (0 to 1) on its host.
     fn seconds_at(&self, place: f64) -> f64 {
         let seconds = self.seconds as f64;
         seconds + place * (seconds / 4.0).clamp(SPREAD_MIN_S, SPREAD_MAX_S).min(seconds)
@@ -26,7 +27,7 @@ impl SavePoint {
 }
 
 impl SavePoints {
-    /// Read numbers, seconds and changes by turns, separated by single spaces; `None` if they are something else.
+    /// Parses `seconds changes` pairs separated by single spaces. Returns `None` for invalid input.
     pub fn parse(text: &str) -> Option<Self> {
         if text.is_empty() {
             return Some(Self::default());
@@ -40,14 +41,13 @@ impl SavePoints {
         points.filter(|_| rest.is_empty()).map(Self)
     }
 
-    /// Whether there are none.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether one of them is reached, by a node that has this place on its host: 0 if it is alone there. Nodes that
-    /// are written to alike would all save at once otherwise.
+    /// Returns whether any save point is reached. `place` is the node's stagger fraction on its host, 0 for a
+    /// single node. Without it, nodes with a similar write load would all save at once.
     pub fn are_reached(&self, elapsed_us: u64, changes: u64, place: f64) -> bool {
         let seconds = elapsed_us as f64 / 1e6;
         self.0.iter().any(|point| seconds > point.seconds_at(place) && changes >= point.changes)

@@ -1,4 +1,4 @@
-//! The functions of the stored libraries, ready to be called.
+//! The compiled functions of the stored libraries.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use crate::log_lines;
 use crate::lua::{Compiled, Machine};
 use crate::version::Version;
 
-/// What a library may use while it is loaded.
+/// The memory limit for loading one library.
 const LOADING_BYTES_MAX: usize = 512 << 20;
 
-/// A function that can be called.
+/// A compiled, callable function.
 #[derive(Debug)]
 pub struct Function {
     pub name: Vec<u8>,
@@ -20,49 +20,50 @@ pub struct Function {
     pub compiled: Compiled,
 }
 
-/// A library that has been run, so that its functions are known.
+/// A library that has been executed to register its functions.
 #[derive(Debug)]
 struct Loaded {
     code: Vec<u8>,
     functions: Vec<Function>,
 }
 
-/// All functions. They follow [`Libraries`], which come from clients, files and a primary's stream.
+/// All compiled functions. They are kept in sync with [`Libraries`], which come from clients, files and the
+/// replication stream.
 #[derive(Debug, Default)]
 pub struct Functions {
-    /// Made when the first function is wanted.
+    /// The Lua interpreter, created on first use.
     pub machine: Option<Box<Machine>>,
     loaded: BTreeMap<Vec<u8>, Loaded>,
-    /// The state of the libraries that this one is of.
+    /// The version of [`Libraries`] that was last synced.
     seen: u64,
-    /// The setting `redis-version`, which libraries can read while they are loaded.
+    /// The `redis-version` setting, which libraries can read while they are being loaded.
     pub redis_version: Option<Version>,
 }
 
 impl Functions {
-    /// Number of functions.
+    /// Returns the number of functions.
     pub fn count(&self) -> usize {
         self.loaded.values().map(|library| library.functions.len()).sum()
     }
 
-    /// Bytes that the machine uses.
+    /// Returns the memory used by the interpreter, in bytes.
     pub fn machine_bytes(&self) -> usize {
         self.machine.as_ref().map_or(0, |machine| machine.used_bytes())
     }
 
-    /// The functions of a library.
+    /// Returns the functions of a library.
     pub fn of_library(&self, name: &[u8]) -> &[Function] {
         self.loaded.get(name).map_or(&[], |library| &library.functions)
     }
 
-    /// A function by its name, in upper or lower case.
+    /// Looks up a function by name, ignoring case.
     pub fn find(&self, name: &[u8]) -> Option<&Function> {
         let functions = self.loaded.values().flat_map(|library| &library.functions);
         functions.into_iter().find(|function| function.name.eq_ignore_ascii_case(name))
     }
 
-    /// Take over what has become of the libraries since the last time. One that can't be loaded has no functions, and the
-    /// log says why.
+    /// Applies the changes made to `libraries` since the last call. A library that fails to load has no
+    /// functions, and the error is logged.
     pub fn follow(&mut self, libraries: &Libraries) {
         if self.seen == libraries.changes() {
             return;
@@ -90,23 +91,24 @@ impl Functions {
         }
     }
 
-    /// Forget the libraries that are not among `all`, or come anew.
+    /// Unloads the libraries that are not in `all` or are replaced by one in `new`.
     pub fn keep_only(&mut self, all: &Libraries, new: &[Library]) {
         let goes = |name: &Vec<u8>| !all.contains(name) || new.iter().any(|library| library.name == *name);
         let gone: Vec<Vec<u8>> = self.loaded.keys().filter(|name| goes(name)).cloned().collect();
         gone.iter().for_each(|name| self.forget(name));
     }
 
-    /// [`Functions::follow`], whatever was done meanwhile.
+    /// Like [`Functions::follow`], but syncs even if `libraries` has not changed.
     pub fn follow_anew(&mut self, libraries: &Libraries) {
         self.seen = 0;
         self.follow(libraries);
     }
 
-    /// Run a library for its functions, in place of what has its name.
+    /// Executes a library to register its functions, replacing any library of the same name.
     ///
     /// # Errors
-    /// It is none, or has a function that another one has. Everything is as before.
+    /// The library is invalid, or one of its functions already exists in another library. Nothing is changed
+    /// in that case.
     pub fn load(&mut self, library: &Library) -> Result<(), CommandError> {
         let machine = match &mut self.machine {
             Some(machine) => machine,
@@ -118,7 +120,7 @@ impl Functions {
         if let Some(version) = self.redis_version {
             machine.set_redis_version(version);
         }
-        // Lua knows no such first line, and counts it.
+        // Skip the shebang, which Lua cannot parse, but keep its newline so that line numbers stay correct.
         let line_bytes = memchr::memchr(b'\n', &library.code).unwrap_or_default();
         let registrations = machine.load_library(&library.code[line_bytes..]).map_err(CommandError::new)?;
         let functions: Vec<Function> = registrations

@@ -1,4 +1,4 @@
-//! Libraries of functions as they were given to a server: they are replicated, saved and exported as their code.
+//! Function libraries in source form, which is how they are replicated, saved and exported.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -6,16 +6,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::resp::split_words;
 
-/// A library, as it was given to the server that made it.
+/// A library as it was originally loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Library {
     pub name: Vec<u8>,
     pub engine: String,
-    /// All of it, with the line that names engine and library.
+    /// The full source, including the shebang line that names the engine and the library.
     pub code: Vec<u8>,
 }
 
-/// Why something is no library; in Redis's words.
+/// The reason a library's source is invalid, worded as in Redis.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LibraryError(pub Cow<'static, str>);
 
@@ -26,10 +26,10 @@ impl LibraryError {
 }
 
 impl Library {
-    /// Read what the first line says: `#!lua name=mylib`, where words may be in quotes.
+    /// Parses the shebang line, such as `#!lua name=mylib`. Its arguments may be quoted.
     ///
     /// # Errors
-    /// That line does not say which library of which engine this is.
+    /// The line does not specify a valid engine and library name.
     pub fn read(code: &[u8]) -> Result<Self, LibraryError> {
         let rest = code.strip_prefix(b"#!").ok_or(LibraryError::text("ERR Missing library metadata"))?;
         let end = memchr::memchr(b'\n', rest).ok_or(LibraryError::text("ERR Invalid library metadata"))?;
@@ -67,11 +67,11 @@ pub struct Libraries {
     changes: u64,
 }
 
-/// Tells states of any libraries from each other.
+/// The source of version numbers, which are unique across all `Libraries` instances.
 static CHANGES: AtomicU64 = AtomicU64::new(1);
 
 impl Libraries {
-    /// Those of an image; what is no library is counted and left out.
+    /// Builds the libraries of a snapshot. Invalid ones are skipped, and their number is returned too.
     pub fn of(codes: Vec<Vec<u8>>) -> (Self, u64) {
         let count = codes.len();
         let libraries = codes.iter().filter_map(|code| Library::read(code).ok());
@@ -80,54 +80,52 @@ impl Libraries {
         (Self { by_name: read, changes: next_change() }, lost)
     }
 
-    /// A number that is another one after each change.
+    /// Returns a version number that changes with every modification.
     pub fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// The library of a name.
+    /// Looks up a library by name.
     pub fn get(&self, name: &[u8]) -> Option<&Library> {
         self.by_name.get(name)
     }
 
-    /// Number of libraries.
     pub fn len(&self) -> usize {
         self.by_name.len()
     }
 
-    /// Bytes of their code.
+    /// Returns the total size of the libraries' source, in bytes.
     pub fn code_bytes(&self) -> usize {
         self.iter().map(|library| library.code.len()).sum()
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }
 
-    /// All of them, by name.
+    /// Iterates over the libraries in name order.
     pub fn iter(&self) -> impl Iterator<Item = &Library> {
         self.by_name.values()
     }
 
-    /// Whether there is one of this name.
+    /// Returns whether a library with this name exists.
     pub fn contains(&self, name: &[u8]) -> bool {
         self.by_name.contains_key(name)
     }
 
-    /// Keep one, in place of what has its name.
+    /// Adds a library, replacing any library of the same name.
     pub fn insert(&mut self, library: Library) {
         self.changes = next_change();
         self.by_name.insert(library.name.clone(), library);
     }
 
-    /// Forget one; whether it was there.
+    /// Removes a library. Returns whether it existed.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         self.changes = next_change();
         self.by_name.remove(name).is_some()
     }
 
-    /// Forget all.
+    /// Removes all libraries.
     pub fn clear(&mut self) {
         self.changes = next_change();
         self.by_name.clear();

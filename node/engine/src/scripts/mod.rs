@@ -1,4 +1,4 @@
-//! The scripts that are known by their SHA-1, and the machine that runs them.
+//! The script cache, keyed by SHA-1, and the Lua interpreter that runs the scripts.
 
 mod functions;
 mod libraries;
@@ -17,63 +17,64 @@ use crate::command_table::{CommandError, CommandSpec, Flags};
 use crate::lua::{Compiled, Machine, sha1_hex};
 use crate::resp::Args;
 
-/// Scripts of EVAL that are kept, as it may send a new one each time; those of SCRIPT LOAD are kept in any case.
+/// Maximum number of cached EVAL scripts, because a client may send a new one with every call. Scripts from
+/// SCRIPT LOAD are never evicted.
 const EVALUATED_MAX: usize = 500;
 
-/// The name of a script: its SHA-1 in small hexadecimal digits.
+/// The id of a script: its SHA-1 in lower-case hexadecimal.
 pub type Sha = [u8; 40];
 
-/// A script that has been compiled.
+/// A compiled script.
 #[derive(Debug)]
 pub struct Script {
     pub code: Box<[u8]>,
     pub flags: ScriptFlags,
     pub compiled: Compiled,
-    /// Its number among all uses of scripts; `None` if it was loaded, and so stays.
+    /// The LRU sequence number of the last use. `None` for a script from SCRIPT LOAD, which is never evicted.
     used: Option<u64>,
 }
 
-/// All scripts.
+/// The script cache and the state of the running script.
 #[derive(Debug, Default)]
 pub struct Scripts {
-    /// Made when the first script comes: most nodes never see one.
+    /// The Lua interpreter. Created on first use, because most nodes never run a script.
     pub machine: Option<Box<Machine>>,
-    /// On whose behalf commands of scripts run.
+    /// The reusable session in which the commands of scripts run.
     pub session: Option<Box<Session>>,
-    /// The script that is under way while others are served.
+    /// The script that is suspended while other clients are served.
     pub running: Option<Box<RunningScript>>,
-    /// A script may not be left now: EXEC has gaps in its reply already.
+    /// Scripts must not be suspended now, because the running EXEC already has gaps in its reply.
     pub is_held: bool,
     known: HashMap<Sha, Script>,
     evaluated: usize,
     uses: u64,
     code_bytes: usize,
-    /// Scripts of EVAL that were forgotten because others came.
+    /// The number of EVAL scripts evicted from the cache.
     pub evicted: u64,
 }
 
 impl Scripts {
-    /// Number of scripts.
+    /// Returns the number of cached scripts.
     pub fn count(&self) -> usize {
         self.known.len()
     }
 
-    /// Bytes that scripts take besides the machine: their text and the table of them.
+    /// Returns the memory used outside the interpreter, in bytes: the source code and the cache table.
     pub fn cached_bytes(&self) -> usize {
         self.code_bytes + self.known.capacity() * size_of::<(Sha, Script)>()
     }
 
-    /// Bytes that the machine uses.
+    /// Returns the memory used by the interpreter, in bytes.
     pub fn machine_bytes(&self) -> usize {
         self.machine.as_ref().map_or(0, |machine| machine.used_bytes())
     }
 
-    /// The script of a name.
+    /// Looks up a script by its SHA-1.
     pub fn get(&self, sha: &Sha) -> Option<&Script> {
         self.known.get(sha)
     }
 
-    /// The script of a name, which is used now.
+    /// Looks up a script by its SHA-1 and marks it as recently used.
     #[inline]
     pub fn take_up(&mut self, sha: &Sha) -> Option<&Script> {
         let script = self.known.get_mut(sha)?;
@@ -84,10 +85,10 @@ impl Scripts {
         Some(script)
     }
 
-    /// Keep a script, and compile it if it is new. `stays`: however many others come.
+    /// Caches a script, compiling it if it is new. With `stays`, the script is never evicted.
     ///
     /// # Errors
-    /// It is no script.
+    /// The script has an invalid shebang or does not compile.
     pub fn add(&mut self, code: &[u8], stays: bool) -> Result<Sha, CommandError> {
         let sha = sha1_hex(code);
         if let Some(script) = self.known.get_mut(&sha) {
@@ -97,7 +98,7 @@ impl Scripts {
             return Ok(sha);
         }
         let flags = ScriptFlags::of(code)?;
-        // Lua knows no such first line, and counts it.
+        // Skip the shebang, which Lua cannot parse, but keep its newline so that line numbers stay correct.
         let line_bytes =
             if code.starts_with(b"#!") { memchr::memchr(b'\n', code).unwrap_or_default() } else { 0 };
         let compiled = self.machine()?.compile(&code[line_bytes..], c"@user_script").map_err(|text| {
@@ -114,7 +115,7 @@ impl Scripts {
         Ok(sha)
     }
 
-    /// Forget the script of EVAL that was not used for the longest time, if there are many.
+    /// Evicts the least recently used EVAL script if the cache is full.
     fn make_room(&mut self) {
         if self.evaluated < EVALUATED_MAX {
             return;
@@ -132,10 +133,10 @@ impl Scripts {
         }
     }
 
-    /// The machine, made if there is none yet.
+    /// Returns the interpreter, creating it on first use.
     ///
     /// # Errors
-    /// There is no memory for it.
+    /// There is not enough memory to create it.
     pub fn machine(&mut self) -> Result<&mut Machine, CommandError> {
         if self.machine.is_none() {
             let machine = Machine::new(MEMORY_BYTES_MAX)
@@ -145,16 +146,17 @@ impl Scripts {
         self.machine.as_deref_mut().ok_or(CommandError::text("ERR There is no memory for scripts"))
     }
 
-    /// Forget everything, the machine included.
+    /// Drops all scripts and the interpreter.
     pub fn clear(&mut self) {
         *self = Self { evicted: self.evicted, ..Self::default() };
     }
 }
 
-/// What a new machine may use; `script-memory-max` applies to each script.
+/// The memory limit of a new interpreter. `script-memory-max` replaces it when a script runs.
 const MEMORY_BYTES_MAX: usize = 512 << 20;
 
-/// The flags of a command that runs a script or a function: what that says about itself counts.
+/// Returns the effective flags of a command that runs a script or function, taking the script's declared
+/// flags into account.
 #[cold]
 pub fn flags_of_script(
     scripts: &Scripts,
@@ -171,7 +173,7 @@ pub fn flags_of_script(
         _ => functions.find(args.get(1)).map(|function| function.flags),
     };
     let own = flags.unwrap_or(ScriptFlags::SILENT).of_command(spec.flags);
-    // One that says nothing may write, so that it has to wait while writes are paused.
+    // A script without declared flags may write, so it must wait while writes are paused.
     let may_write = flags.is_none_or(|flags| flags.contains(ScriptFlags::SILENT))
         && !spec.flags.contains(Flags::READONLY);
     if may_write { own | Flags::MAY_REPLICATE } else { own }

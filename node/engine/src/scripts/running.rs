@@ -1,4 +1,4 @@
-//! A script that runs, and what becomes of it when it runs for too long.
+//! The state of a running script, and the handling of scripts that run for too long.
 
 use super::Scripts;
 use crate::clients::{ClientKey, ReplyValue, Session, Transaction};
@@ -6,63 +6,65 @@ use crate::command_table::CommandError;
 use crate::lua::Machine;
 use crate::slot::SlotIndex;
 
-/// What commands of a script may do.
+/// The restrictions on a script's commands.
 #[derive(Clone, Copy, Debug)]
 pub struct ScriptRules {
     pub reads_only: bool,
     pub allows_oom: bool,
-    /// In a cluster, the only slot that its keys may lie in, if it has said so.
+    /// In cluster mode, the only slot that the script may access, if its declared flags restrict it to one.
     pub only_slot: Option<SlotIndex>,
-    /// More memory was in use than may be when it began. What it frees or takes itself does not count.
+    /// Memory was over the limit when the script started. The script's own allocations and deletions are
+    /// ignored.
     pub is_full: bool,
-    /// It has changed something, or tried to: it is not stopped half way any more.
+    /// The script has attempted a write, so it is no longer aborted halfway.
     pub has_written: bool,
 }
 
-/// What a script has asked Python. Nobody is served before it goes on, so that its changes are one.
+/// The state of a script's control request to Python. No client is served until the script resumes, so that
+/// it stays atomic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Question {
     #[default]
     None,
-    /// The control request's id.
+    /// Waiting for the reply to the control request with this id.
     Asked(u64),
-    /// The machine has the answer.
+    /// The reply has been passed to the interpreter.
     Answered,
 }
 
-/// A script that runs. While others are served, it is kept by [`Scripts`].
+/// A running script. [`Scripts`] holds it while it is suspended.
 #[derive(Debug)]
 pub struct RunningScript {
     pub machine: Box<Machine>,
-    /// On whose behalf its commands run: the client's, but with a database of its own.
+    /// The session of the script's commands: a copy of the client's, with its own selected database.
     pub session: Box<Session>,
     pub rules: ScriptRules,
-    /// Who waits for its reply.
+    /// The client that is waiting for the script's reply.
     pub client: ClientKey,
-    /// The function's name, if it is one of a library.
+    /// The function's name, or `None` for an EVAL script.
     pub function: Option<Vec<u8>>,
-    /// The words that called it, once others are served meanwhile.
+    /// The arguments of the calling command, saved when the script is first suspended.
     pub command: Vec<Vec<u8>>,
     pub begun_us: u64,
-    /// It has run for so long that others were served.
+    /// The script has exceeded `busy-reply-threshold` and was suspended to serve other clients.
     pub was_left: bool,
     pub question: Question,
-    /// Its changes are held back in the replication stream.
+    /// The script's writes are being held back in the replication stream.
     pub holds_stream: bool,
-    /// The transaction that it is a part of.
+    /// The transaction that the script is part of.
     pub exec: Option<ExecProgress>,
 }
 
-/// EXEC, as far as it has come.
+/// The progress of an EXEC whose script is suspended.
 #[derive(Debug)]
 pub struct ExecProgress {
     pub transaction: Box<Transaction>,
-    /// The queued command that has to go on.
+    /// The index of the queued command to resume.
     pub next: usize,
     pub reply: Vec<u8>,
 }
 
-/// What others are answered meanwhile.
+/// The errors that other clients get while a script is busy.
 const BUSY_SCRIPT: CommandError = CommandError::text(
     "BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.",
 );
@@ -71,24 +73,26 @@ const BUSY_FUNCTION: CommandError = CommandError::text(
 );
 
 impl Scripts {
-    /// Whether a script has run for so long that others are served meanwhile. Nothing but the script changes data then.
+    /// Returns whether a script is suspended so that other clients can be served. Only the script may change
+    /// data during that time.
     #[inline]
     pub fn are_busy(&self) -> bool {
         self.running.is_some()
     }
 
-    /// The client whose script that is, if the script can go on.
+    /// Returns the client of the suspended script, if the script is ready to resume.
     pub fn busy_client(&self) -> Option<ClientKey> {
         let running = self.running.as_ref()?;
         (!matches!(running.question, Question::Asked(_))).then_some(running.client)
     }
 
-    /// Whether the script only waits for Python, which answers at once: others wait as well.
+    /// Returns whether the script is suspended only for a control request. Python replies promptly, so other
+    /// clients wait instead of getting BUSY.
     pub fn are_asking(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.question != Question::None)
     }
 
-    /// Give the script the answer to its question.
+    /// Passes the reply to its control request to the script.
     pub fn answer(&mut self, value: &ReplyValue) {
         if let Some(running) = &mut self.running
             && let Question::Asked(_) = running.question
@@ -98,22 +102,22 @@ impl Scripts {
         }
     }
 
-    /// The function that has run for so long, if it is one.
+    /// Returns the suspended script if it is a library function.
     pub fn busy_function(&self) -> Option<&RunningScript> {
         self.running.as_deref().filter(|running| running.function.is_some())
     }
 
-    /// What others are answered because of it.
+    /// Returns the BUSY error for other clients.
     #[cold]
     pub fn busy_error(&self) -> CommandError {
         let of_library = self.running.as_ref().is_some_and(|running| running.function.is_some());
         if of_library { BUSY_FUNCTION } else { BUSY_SCRIPT }
     }
 
-    /// End the script that runs, as a client wishes: one of a library or not.
+    /// Handles SCRIPT KILL, or FUNCTION KILL if `of_library` is set.
     ///
     /// # Errors
-    /// There is none of the kind, or it has changed something.
+    /// No script of that kind is running, or it has already written.
     pub fn kill(&mut self, of_library: bool) -> Result<(), CommandError> {
         let error = self.busy_error();
         let Some(running) = &mut self.running else {

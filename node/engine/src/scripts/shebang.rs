@@ -1,4 +1,4 @@
-//! The first line of a script that says what it needs: `#!lua flags=no-writes,allow-stale`.
+//! Parses the shebang line in which a script declares its flags: `#!lua flags=no-writes,allow-stale`.
 
 use bitflags::bitflags;
 
@@ -6,25 +6,26 @@ use crate::command_table::{CommandError, Flags};
 use crate::resp::split_words;
 
 bitflags! {
-    /// What a script or function says about itself.
+    /// The flags that a script or function declares.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub struct ScriptFlags: u8 {
-        /// It only reads.
+        /// The script only reads.
         const NO_WRITES = 1;
-        /// It may run while memory is short.
+        /// The script may run when memory is over the limit.
         const ALLOW_OOM = 1 << 1;
-        /// It may run on a replica whose data is too old.
+        /// The script may run on a replica with stale data.
         const ALLOW_STALE = 1 << 2;
-        /// It does not run on a member of a cluster.
+        /// The script must not run in cluster mode.
         const NO_CLUSTER = 1 << 3;
-        /// Its keys may lie in several slots.
+        /// The script may access keys in several slots.
         const ALLOW_CROSS_SLOT_KEYS = 1 << 4;
-        /// It says nothing: what its commands may do is decided one by one, as in scripts from before there were flags.
+        /// The script has no shebang. Its commands are checked one by one, as before script flags were
+        /// introduced.
         const SILENT = 1 << 5;
     }
 }
 
-/// The flags by their names.
+/// The flags and their names.
 const NAMES: [(&str, ScriptFlags); 5] = [
     ("no-writes", ScriptFlags::NO_WRITES),
     ("allow-oom", ScriptFlags::ALLOW_OOM),
@@ -34,20 +35,20 @@ const NAMES: [(&str, ScriptFlags); 5] = [
 ];
 
 impl ScriptFlags {
-    /// The flag of a name.
+    /// Looks up a flag by name.
     pub fn named(name: &[u8]) -> Option<Self> {
         NAMES.iter().find(|(known, _)| known.as_bytes() == name).map(|(_, flag)| *flag)
     }
 
-    /// The names of the flags that are set.
+    /// Returns the names of the flags that are set.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         NAMES.iter().filter(move |(_, flag)| self.contains(*flag)).map(|(name, _)| *name)
     }
 
-    /// Read a script's first line.
+    /// Parses the flags in a script's shebang line.
     ///
     /// # Errors
-    /// It begins like one with flags, and is none.
+    /// The script starts with `#!`, but the line is invalid.
     pub fn of(code: &[u8]) -> Result<Self, CommandError> {
         if !code.starts_with(b"#!") {
             return Ok(Self::SILENT);
@@ -74,7 +75,7 @@ impl ScriptFlags {
         }
     }
 
-    /// The flags of the command that runs such a script, where its own are `flags`.
+    /// Returns the command flags `flags` adjusted for a script with these declared flags.
     pub fn of_command(self, flags: Flags) -> Flags {
         if self.contains(Self::SILENT) {
             return flags;

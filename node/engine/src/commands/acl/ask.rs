@@ -1,4 +1,4 @@
-//! ACL CAT, DRYRUN and GENPASS, which change nothing.
+//! The read-only subcommands ACL CAT, DRYRUN and GENPASS.
 
 use crate::acl::{Request, category_of};
 use crate::clock::random_bytes;
@@ -7,10 +7,10 @@ use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::until_nul;
 
-/// Bits of a password, and the most that may be asked for.
+/// The default and maximum size of a generated password, in bits.
 const PASSWORD_BITS: i64 = 256;
 const PASSWORD_BITS_MAX: i64 = 4_096;
-/// Bytes of a category that an error quotes.
+/// Maximum number of bytes of a category name that an error message quotes.
 const QUOTED_BYTES_MAX: usize = 128;
 
 /// ACL CAT [category]

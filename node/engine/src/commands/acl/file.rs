@@ -4,7 +4,7 @@ use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::control::to_python;
 
-/// ACL LOAD, ACL SAVE: Python reads and writes the file.
+/// ACL LOAD and ACL SAVE. Both are forwarded to Python, which does the file I/O.
 pub(super) fn with_file(call: &mut Call<'_>) -> CommandResult {
     if call.server.config.aclfile.is_empty() {
         return Err(CommandError::text(

@@ -4,7 +4,7 @@ use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::Reply;
 
-/// Entries that are shown if no number is given.
+/// The number of entries returned if no count is given.
 const SHOWN: usize = 10;
 
 /// ACL LOG [count | RESET]

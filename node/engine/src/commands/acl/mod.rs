@@ -1,4 +1,4 @@
-//! ACL: users and what they may do.
+//! The ACL command: users and their permissions.
 
 mod ask;
 mod file;
@@ -17,7 +17,6 @@ const fn row(name: &'static str, arity: i32, flags: Flags, handler: Handler) -> 
     Command::new(name, arity, Group::Server, handler).flags(flags)
 }
 
-/// The tables of this folder.
 pub(super) const TABLES: &[&[Command]] = &[TABLE];
 
 const TABLE: &[Command] = &[Command::container(

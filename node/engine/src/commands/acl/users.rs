@@ -57,7 +57,7 @@ pub(super) fn getuser(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Four fields about what a selector allows.
+/// Writes a selector's four fields: commands, keys, channels and databases.
 fn describe(reply: &mut Reply, selector: &Selector) {
     reply.bulk(b"commands");
     reply.bulk(selector.command_rules().as_bytes());

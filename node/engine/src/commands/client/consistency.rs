@@ -1,4 +1,4 @@
-//! CLIENT CONSISTENCY: when this client's writes are answered.
+//! CLIENT CONSISTENCY: whether replies to a client's writes wait for replica acknowledgements.
 
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};

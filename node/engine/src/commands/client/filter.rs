@@ -1,4 +1,4 @@
-//! Which clients CLIENT LIST and CLIENT KILL are about.
+//! The client filters of CLIENT LIST and CLIENT KILL.
 
 use crate::clients::{ClientKind, Session, SessionFlags, host_of};
 use crate::clock::Now;
@@ -6,12 +6,12 @@ use crate::command_table::CommandError;
 use crate::commands::call::Call;
 use crate::resp::{parse_i64, until_nul};
 
-/// Letters that stand for states of a client, ours and those that clients of Valkey may be in.
+/// The valid client flag letters, including those that only Valkey sets.
 const FLAG_LETTERS: &[u8] = b"ABEIMNOPRSTUbcdeirtux";
-/// Letters that stand for capabilities.
+/// The valid capability letters.
 const CAPA_LETTERS: &[u8] = b"r";
 
-/// What a client is asked about.
+/// A single condition on a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Test<'a> {
     Ids(Vec<u64>),
@@ -26,30 +26,31 @@ enum Test<'a> {
     LibVersion(&'a [u8]),
     Db(usize),
     Capa(&'a [u8]),
-    /// Connected for at least so many seconds.
+    /// Connected for at least this many seconds.
     Age(u64),
-    /// Not heard of for at least so many seconds.
+    /// Idle for at least this many seconds.
     Idle(u64),
 }
 
-/// Conditions that a client has to meet, all of them.
+/// A set of conditions that a client must all meet.
 #[derive(Debug)]
 pub(super) struct ClientFilter<'a> {
-    /// Each with false for a NOT- filter. One of a kind: the last one of a command counts.
+    /// Each condition with its expected result, which is false for a `NOT-` filter. If a filter is repeated,
+    /// the last one wins.
     tests: Vec<(bool, Test<'a>)>,
     skip_me: bool,
 }
 
 impl<'a> ClientFilter<'a> {
-    /// The filter of the old form of CLIENT KILL.
+    /// Creates the filter for the legacy form `CLIENT KILL ip:port`.
     pub fn by_address(address: &'a [u8]) -> Self {
         Self { tests: vec![(true, Test::Address(address))], skip_me: false }
     }
 
-    /// Read filters from argument `first` on.
+    /// Parses the filters starting at argument `first`.
     ///
     /// # Errors
-    /// An unknown filter, or a value it does not take.
+    /// A filter is unknown or has an invalid value.
     pub fn parse(call: &Call<'a>, first: usize, skip_me: bool) -> Result<Self, CommandError> {
         let mut filter = Self { tests: Vec::new(), skip_me };
         let mut index = first;
@@ -78,7 +79,7 @@ impl<'a> ClientFilter<'a> {
         Ok(filter)
     }
 
-    /// True for a client that meets all conditions, unless it is the asking one and that is to be left out.
+    /// Returns whether a client meets all conditions. With `SKIPME`, the calling client never matches.
     pub fn accepts(&self, session: &Session, asking: bool, now: Now) -> bool {
         !(asking && self.skip_me)
             && self.tests.iter().all(|(wanted, test)| test.holds(session, now) == *wanted)
@@ -90,7 +91,7 @@ impl<'a> ClientFilter<'a> {
         self.tests.push((wanted, test));
     }
 
-    /// Ids are the exception: more of them are added.
+    /// Adds client ids. Unlike other filters, repeated `ID` filters accumulate.
     fn add_ids(&mut self, wanted: bool, mut more: Vec<u64>) {
         for (other, test) in &mut self.tests {
             if let Test::Ids(ids) = test
@@ -105,7 +106,7 @@ impl<'a> ClientFilter<'a> {
 
 impl Test<'_> {
     fn holds(&self, session: &Session, now: Now) -> bool {
-        // Texts are compared as C strings, as in Redis; one that was not given equals nothing.
+        // Compare as C strings, as Redis does. An unset attribute matches nothing.
         let is = |given: &[u8], wanted: &[u8]| !given.is_empty() && until_nul(given) == until_nul(wanted);
         let seconds_since = |then_us: u64| now.monotonic_us.saturating_sub(then_us) / 1_000_000;
         match self {
@@ -132,7 +133,7 @@ impl Test<'_> {
     }
 }
 
-/// The ids that stand from argument `first` on; none if another filter does.
+/// Parses consecutive client ids starting at argument `first`, up to the next filter name.
 fn ids_from(call: &Call<'_>, first: usize) -> Result<Vec<u64>, CommandError> {
     let numbers = call.args.iter_from(first).map_while(parse_i64);
     numbers
@@ -141,7 +142,7 @@ fn ids_from(call: &Call<'_>, first: usize) -> Result<Vec<u64>, CommandError> {
         .ok_or(CommandError::text("ERR client-id should be greater than 0"))
 }
 
-/// A filter with one value; its name in upper case.
+/// Parses a filter that takes one value. `word` is the filter name in upper case.
 fn parse_test<'a>(call: &Call<'a>, word: &[u8], value: &'a [u8]) -> Result<Test<'a>, CommandError> {
     let (filter, negated) = match word.strip_prefix(b"NOT-") {
         Some(filter) => (filter, true),
@@ -179,7 +180,7 @@ fn parse_test<'a>(call: &Call<'a>, word: &[u8], value: &'a [u8]) -> Result<Test<
     })
 }
 
-/// A value that has only these letters in it; `what` and `place` are for the error.
+/// Checks that `value` contains only the given `letters`. `what` and `place` are used in the error message.
 fn known_letters<'a>(
     value: &'a [u8],
     letters: &[u8],

@@ -1,19 +1,19 @@
-//! What a client says about itself: its name, its library, what it can do.
+//! Client metadata: the connection's id and name, its client library and its capabilities.
 
 use crate::clients::SessionFlags;
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::until_nul;
 
-/// True for what is shown in a line of CLIENT LIST without breaking it: printable ASCII, no spaces.
+/// Returns whether `text` is safe to print in CLIENT LIST: printable ASCII without spaces.
 fn is_plain(text: &[u8]) -> bool {
     until_nul(text).iter().all(u8::is_ascii_graphic)
 }
 
-/// A client's name as it may be.
+/// Validates a client name.
 ///
 /// # Errors
-/// It has spaces or special characters in it.
+/// The name contains spaces or special characters.
 pub(in crate::commands) fn checked_name(name: &[u8]) -> Result<&[u8], CommandError> {
     if is_plain(name) {
         return Ok(name);
@@ -64,7 +64,7 @@ pub(super) fn setinfo(call: &mut Call<'_>) -> CommandResult {
 
 /// CLIENT CAPA capability [capability ...]
 pub(super) fn capa(call: &mut Call<'_>) -> CommandResult {
-    // A capability we have not heard of is none we could make use of.
+    // Unknown capabilities are ignored.
     if (2..call.args.len()).any(|index| call.is_word(index, "REDIRECT")) {
         call.session.flags.insert(SessionFlags::CAPA_REDIRECT);
     }

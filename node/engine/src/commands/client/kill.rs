@@ -20,7 +20,8 @@ pub(super) fn kill(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Close the clients that pass the filter, the asking one after its reply; returns their number.
+/// Closes the clients that match `filter` and returns their number. The calling client is closed after its
+/// reply.
 fn close(call: &mut Call<'_>, filter: &ClientFilter<'_>) -> i64 {
     let clients = &mut call.server.clients;
     let keys: Vec<_> = clients

@@ -1,4 +1,4 @@
-//! CLIENT LIST and CLIENT INFO: clients, a line each.
+//! CLIENT LIST and CLIENT INFO, which report one line per client.
 
 use super::filter::ClientFilter;
 use crate::clients::{ClientLine, SessionFlags};
@@ -39,7 +39,7 @@ pub(super) fn list(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The client whose command is running.
+/// Returns the line for the calling client.
 fn running<'a>(call: &'a Call<'_>) -> ClientLine<'a> {
     ClientLine::running(call.session, call.spec, call.args, call.reply)
 }

@@ -1,4 +1,4 @@
-//! CLIENT: what a client says about itself and how it wants to be treated.
+//! The CLIENT command: connection metadata, per-connection options and client administration.
 
 mod consistency;
 mod filter;
@@ -42,10 +42,8 @@ const fn row(name: &'static str, arity: i32, handler: Handler, flags: Flags) -> 
     Command::new(name, arity, Group::Connection, handler).flags(flags)
 }
 
-/// The tables of this folder.
 pub(super) const TABLES: &[&[Command]] = &[TABLE];
 
-/// The rows of this file and of the others about clients.
 const TABLE: &[Command] = &[Command::container(
     "client",
     Group::Connection,

@@ -1,10 +1,10 @@
-//! How a client wants to be treated: CLIENT REPLY, NO-EVICT, NO-TOUCH and IMPORT-SOURCE.
+//! Per-connection modes: CLIENT REPLY, NO-EVICT, NO-TOUCH and IMPORT-SOURCE.
 
 use crate::clients::SessionFlags;
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 
-/// The argument as ON or OFF.
+/// Parses the subcommand's argument as ON or OFF.
 fn on_off(call: &Call<'_>) -> Result<bool, CommandError> {
     if call.is_word(2, "ON") {
         Ok(true)
@@ -34,7 +34,7 @@ pub(super) fn no_touch(call: &mut Call<'_>) -> CommandResult {
 /// CLIENT REPLY (ON | OFF | SKIP)
 pub(super) fn reply(call: &mut Call<'_>) -> CommandResult {
     if call.is_word(2, "ON") {
-        // Its own answer is wanted, whatever was said of the next one.
+        // CLIENT REPLY ON always gets a reply, even after SKIP.
         call.session.flags.remove(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP);
         call.reply.ok();
     } else if call.is_word(2, "OFF") {

@@ -1,4 +1,4 @@
-//! CLIENT TRACKING and related commands: what a client wants to hear of keys that it has cached.
+//! CLIENT TRACKING and related subcommands, which configure invalidation messages for client-side caching.
 
 use crate::clients::{ClientTracking, Redirection, SessionFlags, TrackingMode};
 use crate::command_table::CommandError;
@@ -17,7 +17,7 @@ const NOT_CACHING: CommandError = CommandError::text(
     "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled",
 );
 
-/// The arguments behind ON or OFF.
+/// The options that follow ON or OFF.
 #[derive(Default)]
 struct Options<'a> {
     redirection: Option<Redirection>,
@@ -61,7 +61,8 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// Which keys the client wants to hear of, if that fits together, and to what it wanted before.
+    /// Returns the requested tracking mode. Fails if the options conflict with each other or with the
+    /// client's existing mode.
     fn mode(&self, known: Option<&ClientTracking>) -> Result<TrackingMode, CommandError> {
         if !self.prefixes.is_empty() && !self.broadcast {
             return Err(CommandError::text("ERR PREFIX option requires BCAST mode to be enabled"));
@@ -88,7 +89,7 @@ impl<'a> Options<'a> {
         }
     }
 
-    /// See that no key can have two of a client's prefixes.
+    /// Checks that none of the client's new and existing prefixes overlap.
     fn check_prefixes(&self, known: &[Box<[u8]>]) -> CommandResult {
         let overlap = |one: &[u8], other: &[u8]| one.starts_with(other) || other.starts_with(one);
         for (index, prefix) in self.prefixes.iter().enumerate() {
@@ -113,7 +114,7 @@ impl<'a> Options<'a> {
     }
 }
 
-/// The client that messages are to be sent to.
+/// Looks up the REDIRECT target: the client that will receive the invalidation messages.
 fn find_target(call: &Call<'_>, index: usize) -> Result<Redirection, CommandError> {
     let id = call.integer(index)?;
     let others = call.server.clients.others().map(|client| &client.session);
@@ -140,7 +141,7 @@ pub(super) fn tracking(call: &mut Call<'_>) -> CommandResult {
     let mut prefixes = known.map(|known| known.prefixes.clone()).unwrap_or_default();
     options.check_prefixes(&prefixes)?;
     if mode == TrackingMode::Broadcast {
-        // Without a prefix it is about all keys: those with the empty one.
+        // No prefix means all keys, which is the same as the empty prefix.
         let given = if options.prefixes.is_empty() { &[b"".as_slice()] } else { options.prefixes.as_slice() };
         prefixes.extend(given.iter().map(|prefix| Box::from(*prefix)));
         prefixes.sort_unstable();
@@ -181,7 +182,7 @@ pub(super) fn caching(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The id of the client that gets the messages; 0: this one, -1: there are none.
+/// Returns the id of the REDIRECT target: 0 if there is no redirection, -1 if tracking is off.
 fn redirection_id(call: &Call<'_>) -> i64 {
     let tracking = call.session.tracking.as_ref();
     tracking.map_or(-1, |tracking| tracking.redirection.map_or(0, |redirection| redirection.id as i64))

@@ -1,4 +1,4 @@
-//! CLIENT UNIXSOCKET: where a client on this machine reaches the node without TCP.
+//! CLIENT UNIXSOCKET: lets a local client discover the node's Unix socket and bypass TCP.
 
 use std::net::SocketAddr;
 
@@ -7,11 +7,12 @@ use rustix::process::geteuid;
 use crate::clients::{Session, SessionFlags};
 use crate::commands::call::{Call, CommandResult};
 
-/// CLIENT UNIXSOCKET: the path of the Unix socket, the user who listens there, the node's run id, and the client's address as
-/// it is seen here; null for a client on another machine, and where there is no such socket.
+/// CLIENT UNIXSOCKET: replies with the socket path, the node's effective user id, its run id, and the
+/// client's address as the node sees it. Replies null to a remote client, or if there is no Unix socket.
 ///
-/// A path may lead elsewhere in a container, and whoever is between a client and the node shows another address. So a client
-/// compares, and asks again on the new connection before it says anything else.
+/// Inside a container the path may refer to a different socket, and a proxy changes the client's address. A
+/// client therefore verifies these values, and repeats the command on the new connection before it sends
+/// anything else.
 pub(super) fn unixsocket(call: &mut Call<'_>) -> CommandResult {
     let Call { reply, session, server, .. } = call;
     let path = if session.flags.contains(SessionFlags::PLAIN_PORT) {

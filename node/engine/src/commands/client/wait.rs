@@ -1,4 +1,4 @@
-//! CLIENT PAUSE, UNPAUSE and UNBLOCK: clients whose next command waits.
+//! CLIENT PAUSE, UNPAUSE and UNBLOCK.
 
 use crate::changes::Release;
 use crate::clients::ClientPause;
@@ -20,13 +20,13 @@ pub(super) fn pause(call: &mut Call<'_>) -> CommandResult {
     if milliseconds < 0 {
         return Err(CommandError::text("ERR timeout is negative"));
     }
-    // What Redis refuses, which counts from 1970.
+    // Redis stores the deadline as Unix time and rejects an overflow. Reject the same values.
     if call.now.unix_ms().checked_add(milliseconds).is_none() {
         return Err(CommandError::text("ERR timeout is out of range"));
     }
     let now_us = call.now.monotonic_us;
     let until_us = now_us.saturating_add(milliseconds.unsigned_abs().saturating_mul(1_000));
-    // A pause is never cut short or made laxer by another one, only by UNPAUSE.
+    // A new pause never shortens or relaxes the current one. Only UNPAUSE does.
     let old = call.server.pauses.client.filter(|old| old.until_us > now_us);
     call.server.pauses.client = Some(ClientPause {
         until_us: old.map_or(until_us, |old| old.until_us.max(until_us)),

@@ -10,10 +10,11 @@ use crate::slot::SlotIndex;
 
 const FLAGS: Flags = Flags::WRITE.union(Flags::ADMIN).union(Flags::NO_ASYNC_LOADING);
 
-/// Keys in one of the commands that replicas get instead.
+/// Maximum number of keys in each DEL that is replicated in place of this command.
 const PORTION: usize = 1_000;
 
-/// CLUSTER FLUSHSLOT slot [ASYNC | SYNC]; both are the same here, as freeing a value is never long work.
+/// CLUSTER FLUSHSLOT slot [ASYNC | SYNC]. Both modes behave the same, because freeing a value never blocks
+/// for long.
 fn flushslot(call: &mut Call<'_>) -> CommandResult {
     in_cluster(call)?;
     let slot = slot(call, 2)?;
@@ -22,7 +23,7 @@ fn flushslot(call: &mut Call<'_>) -> CommandResult {
         4 if call.is_word(3, "ASYNC") || call.is_word(3, "SYNC") => {}
         _ => return Err(CommandError::SYNTAX),
     }
-    // Keys that are still on their way to this node are hidden, and not its own.
+    // A slot that is still being imported is hidden: this node does not own its keys yet.
     if !call.keys.database().is_hidden(slot) {
         while remove_some(call, slot) {}
     }
@@ -30,7 +31,7 @@ fn flushslot(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Remove a portion of a slot's keys; false if there was none that could be.
+/// Removes one batch of a slot's keys. Returns false if no key could be removed.
 fn remove_some(call: &mut Call<'_>, slot: SlotIndex) -> bool {
     let before = call.keys.database().slot_len(slot);
     if before == 0 {
@@ -49,7 +50,7 @@ fn remove_some(call: &mut Call<'_>, slot: SlotIndex) -> bool {
     call.keys.database().slot_len(slot) < before
 }
 
-/// The row, which stands among the subcommands.
+/// The command table entry, included in CLUSTER's subcommands.
 pub(super) const ROW: Command = row("cluster|flushslot", -3, flushslot, FLAGS)
     .with_categories(Category::KEYSPACE)
     .usage("slot [ASYNC | SYNC]")

@@ -1,4 +1,4 @@
-//! CLUSTER IMPORTLINK: another node sends slots that this one is to have.
+//! CLUSTER IMPORTLINK: the receiving side of a slot migration between nodes.
 
 use super::in_cluster;
 use crate::clients::{SessionFlags, Waiting};
@@ -9,14 +9,15 @@ use crate::config::Consistency;
 use crate::resp::parse_i64;
 use crate::slot::SlotSet;
 
-/// CLUSTER IMPORTLINK number, and behind it on the same connection:
+/// `CLUSTER IMPORTLINK number` opens the import link. These subcommands then follow on the same connection:
 ///
-/// - `SLOTS bitmap`: these slots follow;
-/// - `USED IDLE|FREQ value key [value key ...]`: how keys that were sent are used;
-/// - `SEEN key group consumer seen active`: when a consumer of a stream last asked for something, and last got something (-1:
-///   never), in Unix milliseconds;
-/// - `MARK number`: answered with the number when all before it is done, and as durable as the settings ask for. A copy that
-///   counts has it in any case, if there are copies: the source deletes its own then.
+/// - `SLOTS bitmap`: announces the slots whose data follows.
+/// - `USED IDLE|FREQ value key [value key ...]`: sets the LRU or LFU data of keys that were sent.
+/// - `SEEN key group consumer seen active`: sets a stream consumer's seen time and active time (-1: never),
+///   in Unix milliseconds.
+/// - `MARK number`: a barrier. Replies with the number once all earlier commands are applied and as durable
+///   as configured. If the node has replicas, at least one in-sync replica has the data by then, because the
+///   source then deletes its keys.
 pub(super) fn importlink(call: &mut Call<'_>) -> CommandResult {
     in_cluster(call)?;
     if !call.session.flags.contains(SessionFlags::SLOT_IMPORT) {
@@ -48,7 +49,7 @@ fn begin(call: &mut Call<'_>) -> CommandResult {
     if !call.server.topology.has_imports() || call.server.replication.is_replica() {
         return Err(CommandError::text("TRYAGAIN No slots are on their way to this node"));
     }
-    // Idle or not, it stays.
+    // Exempt the link from client eviction and the idle timeout.
     call.session.flags.insert(SessionFlags::SLOT_IMPORT | SessionFlags::NO_EVICT);
     call.server.imports.add(call.session.key, number);
     call.reply.ok();

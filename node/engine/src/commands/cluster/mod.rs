@@ -1,4 +1,5 @@
-//! Commands about the cluster: slots and keys are answered here, all else by Python, which knows the members.
+//! Cluster commands. The engine handles those about slots and keys, and forwards the rest to Python, which
+//! tracks membership.
 
 mod flush_slot;
 mod import;
@@ -14,7 +15,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::commands::control::to_python;
 use crate::commands::{Command, Handler, help};
 
-/// Refuse what only makes sense in a cluster.
+/// Returns an error unless cluster mode is enabled.
 fn in_cluster(call: &Call<'_>) -> CommandResult {
     if call.server.identity.cluster {
         return Ok(());
@@ -22,7 +23,7 @@ fn in_cluster(call: &Call<'_>) -> CommandResult {
     Err(CommandError::text("ERR This instance has cluster support disabled"))
 }
 
-/// A subcommand that Python answers.
+/// Forwards a subcommand to Python.
 fn ask_python(call: &mut Call<'_>) -> CommandResult {
     in_cluster(call)?;
     to_python(call)
@@ -38,10 +39,8 @@ const fn row(name: &'static str, arity: i32, handler: Handler, flags: Flags) -> 
     Command::new(name, arity, Group::Cluster, handler).flags(flags)
 }
 
-/// The tables of this folder.
 pub(super) const TABLES: &[&[Command]] = &[TABLE, redirects::TABLE, scan::TABLE];
 
-/// The rows of this file.
 const TABLE: &[Command] = &[Command::container(
     "cluster",
     Group::Cluster,

@@ -1,4 +1,4 @@
-//! READONLY, READWRITE and ASKING: which redirections a client does without.
+//! READONLY, READWRITE and ASKING: connection flags that control cluster redirects.
 
 use super::{ALWAYS, in_cluster, row};
 use crate::clients::SessionFlags;
@@ -28,7 +28,6 @@ fn asking(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     row("readonly", 1, readonly, ALWAYS.union(Flags::FAST))
         .with_categories(Category::CONNECTION)

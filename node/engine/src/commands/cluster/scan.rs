@@ -1,8 +1,8 @@
-//! CLUSTERSCAN: listing the keys of a whole cluster, from node to node.
+//! CLUSTERSCAN: iterates over the keys of the entire cluster, node by node.
 //!
-//! A cursor is `fingerprint-{tag}-place`. The tag is one of the slot that the scan has come to, so that clients find the
-//! cursor's node as they find a key's. The place is worth something only to the node whose fingerprint stands in front:
-//! any other begins the slot anew.
+//! A cursor has the form `fingerprint-{tag}-position`. The hash tag maps to the scan's current slot, so
+//! clients route a cursor like a key. The position is valid only on the node with that fingerprint; any other
+//! node restarts the slot.
 
 use super::in_cluster;
 use super::slot_tag::slot_tag;
@@ -14,7 +14,7 @@ use crate::commands::scan_options::{ScanOptions, Scanned};
 use crate::resp::Args;
 use crate::slot::{SLOT_COUNT, SlotIndex, key_slot, pattern_slot};
 
-/// The cursor that a scan begins with and ends with.
+/// The cursor that starts and ends a scan.
 const EDGE: &[u8] = b"0";
 
 const INVALID_CURSOR: CommandError = CommandError::text("ERR Invalid cursor");
@@ -57,7 +57,7 @@ fn clusterscan(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// A cursor that is not the first one.
+/// A parsed cursor other than the initial `0`.
 struct Cursor<'a> {
     fingerprint: &'a [u8],
     slot: SlotIndex,
@@ -73,7 +73,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// The slot that a place among the keys is in.
+/// Returns the slot that a scan position is in.
 fn slot_of(place: u64) -> SlotIndex {
     SlotIndex::new((place % u64::from(SLOT_COUNT)) as u16).unwrap_or(SlotIndex::LAST)
 }
@@ -82,7 +82,7 @@ fn first_place(slot: SlotIndex) -> u64 {
     u64::from(slot.get())
 }
 
-/// The cursor at which a slot begins, on whichever node; the last one if there is no slot.
+/// Returns the cursor for the start of `slot`, valid on any node. Returns the final cursor `0` for `None`.
 fn beginning(slot: Option<SlotIndex>) -> String {
     slot.map_or_else(|| "0".to_owned(), |slot| format!("0-{{{}}}-0", slot_tag(slot)))
 }
@@ -93,24 +93,24 @@ fn answer_nothing(call: &mut Call<'_>, next: Option<SlotIndex>) {
     call.reply.array(0);
 }
 
-/// What tells this node's places from others': tables are in the order of hashes, which each process makes its own way.
+/// Returns the fingerprint of this node's scan positions. Tables are ordered by hash, and each process has
+/// its own hash seed.
 fn fingerprint(call: &Call<'_>) -> String {
     format!("{:08x}", call.keys.key(b"").hash as u32)
 }
 
-/// The last slot of this node's that follows on one without a gap.
+/// Returns the last slot of the contiguous range that starts at `first` and belongs to this shard.
 fn last_in_a_row(call: &Call<'_>, first: SlotIndex) -> SlotIndex {
     let row = SlotIndex::all().skip(first.index());
     row.take_while(|slot| call.server.topology.is_of_shard(*slot)).last().unwrap_or(first)
 }
 
-/// A cursor leads to its slot's node, but for the first one, which any node takes.
+/// Returns the cursor as the routing key. The initial cursor has none, so any node accepts it.
 fn routing_key(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
     let leads = args.len() > 1 && args.get(1) != EDGE;
     Ok(if leads { vec![(1, KeyFlags::NOT_KEY)] } else { Vec::new() })
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("clusterscan", -2, Group::Cluster, clusterscan)
     .flags(Flags::READONLY)
     .with_categories(Category::KEYSPACE)
@@ -127,7 +127,7 @@ mod tests {
     use crate::slot::SLOT_COUNT;
     use crate::testing::Node;
 
-    /// A member of a cluster that serves every slot.
+    /// Returns a cluster node that serves every slot.
     fn node() -> Node {
         let mut node = Node::member();
         let owners = vec![0; 2 * usize::from(SLOT_COUNT)];

@@ -1,4 +1,4 @@
-//! CLUSTER SLOT-STATS: how many keys the slots of this shard have.
+//! CLUSTER SLOT-STATS: key counts for the slots of this shard.
 
 use std::cmp::Reverse;
 
@@ -34,7 +34,7 @@ pub(super) fn slot_stats(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Slots of this shard with their numbers of keys.
+/// Returns this shard's slots with their key counts.
 fn own_slots(call: &Call<'_>) -> impl Iterator<Item = (SlotIndex, usize)> {
     let (topology, database) = (&call.server.topology, call.keys.database());
     SlotIndex::all().filter(|slot| topology.is_of_shard(*slot)).map(|slot| (slot, database.slot_len(slot)))
@@ -82,7 +82,7 @@ fn ordered(call: &Call<'_>) -> Result<Vec<(SlotIndex, usize)>, CommandError> {
     Ok(stats)
 }
 
-/// Argument `index` as a slot.
+/// Parses argument `index` as a slot number.
 pub(super) fn slot(call: &Call<'_>, index: usize) -> Result<SlotIndex, CommandError> {
     let number = parse_i64(call.args.get(index)).and_then(|number| u16::try_from(number).ok());
     number.and_then(SlotIndex::new).ok_or(CommandError::INVALID_SLOT)
@@ -93,7 +93,7 @@ fn limit_of(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
     limit.map(|limit| limit as usize).ok_or(LIMIT)
 }
 
-/// The row, which stands among the subcommands.
+/// The command table entry, included in CLUSTER's subcommands.
 pub(super) const ROW: Command = row("cluster|slot-stats", -4, slot_stats, ALWAYS)
     .tips(&["nondeterministic_output", "request_policy:all_shards"])
     .usage("<SLOTSRANGE start-slot end-slot | ORDERBY metric [LIMIT limit] [ASC | DESC]>")

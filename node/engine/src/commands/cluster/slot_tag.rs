@@ -1,14 +1,14 @@
-//! Short texts for hash slots: a key with one of them as its hash tag lies in that slot.
+//! A short hash tag for every slot: a key with that tag hashes to the slot.
 
 use std::sync::OnceLock;
 
 use crate::slot::{SLOT_COUNT, SlotIndex, key_slot};
 
 const LETTERS: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
-/// With tags of up to so many letters, every slot has one.
+/// Tags of up to this length cover every slot.
 const LENGTH_MAX: usize = 3;
 
-/// The first of the shortest tags of a slot; Valkey takes the same.
+/// Returns the first of the shortest hash tags for `slot`. Valkey picks the same tag.
 pub(super) fn slot_tag(slot: SlotIndex) -> &'static str {
     static TAGS: OnceLock<Vec<String>> = OnceLock::new();
     &TAGS.get_or_init(find_tags)[slot.index()]
@@ -40,7 +40,7 @@ mod tests {
         for slot in SlotIndex::all() {
             assert_eq!(key_slot(format!("x{{{}}}y", slot_tag(slot)).as_bytes()), slot);
         }
-        // As Valkey 9.1 has them.
+        // The values from Valkey 9.1.
         let tags = [0, 1, 80, 16_383].map(|slot| slot_tag(SlotIndex::new(slot).unwrap()));
         assert_eq!(tags, ["06S", "Qi", "avs", "6ZJ"]);
     }

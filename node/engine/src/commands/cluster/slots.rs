@@ -1,4 +1,4 @@
-//! The slots of keys, and the keys of slots.
+//! CLUSTER KEYSLOT, COUNTKEYSINSLOT and GETKEYSINSLOT.
 
 use super::in_cluster;
 use crate::command_table::CommandError;

@@ -1,4 +1,4 @@
-//! How a connection begins: protocol version, password, name.
+//! The connection handshake: AUTH and HELLO.
 
 use std::net::SocketAddr;
 
@@ -13,10 +13,10 @@ use crate::commands::client::identity::checked_name;
 use crate::resp::{Protocol, parse_i64};
 use crate::version::HELLO_SERVER;
 
-/// Let the client in if there is such a user and the password is right.
+/// Authenticates the client as `user`.
 ///
 /// # Errors
-/// WRONGPASS; a client stays who it is.
+/// WRONGPASS if the login fails. The client then keeps its current user.
 fn authenticate(call: &mut Call<'_>, user: &[u8], password: &[u8]) -> CommandResult {
     let Call { spec, args, reply, session, server, .. } = call;
     if server.access.log_in(session, user, password) {
@@ -46,8 +46,10 @@ fn auth(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// `AUTH "internal connection" CHALLENGE number`, answered with another number, and then `AUTH "internal connection" PROOF
-/// digits`, answered with the node's own proof: see [`Challenge`]. Who has been let in may say `SECRET` and the cluster's next one.
+/// Mutual authentication between cluster processes; see [`Challenge`].
+/// `AUTH "internal connection" CHALLENGE number` returns the node's nonce, and
+/// `AUTH "internal connection" PROOF digits` returns the node's own proof. An authenticated peer may send
+/// `SECRET` followed by the cluster's new secret.
 fn auth_member(call: &mut Call<'_>) -> CommandResult {
     let Call { spec, args, reply, session, server, .. } = call;
     let given = args.get(3);
@@ -73,13 +75,13 @@ fn auth_member(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// `AUTH "internal connection" RELAY address token [port]`: what comes next on this connection is a client's, who has come to the
-/// plain port on another host, or to this one of the shard's ports for memcached's clients. The address is `-` if it means nothing
-/// here.
+/// `AUTH "internal connection" RELAY address token [port]`: the relay handshake. The rest of the connection
+/// carries the traffic of a client that connected on another host, either to the plain port or to the shard's
+/// memcached port `port`. `address` is the client's address, or `-` if it is not meaningful on this host.
 fn auth_relay(call: &mut Call<'_>) -> CommandResult {
     let result = take_introduction(call);
     if result.is_err() && call.server.config.tls.refuses_text() {
-        // Nobody but a relay may speak in the clear from another host.
+        // Only an authenticated relay may use plaintext from another host.
         call.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
     }
     result
@@ -143,7 +145,7 @@ fn hello(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// What follows the protocol version.
+/// The options that follow the protocol version.
 #[derive(Default)]
 struct Options<'a> {
     credentials: Option<(&'a [u8], &'a [u8])>,
@@ -171,7 +173,7 @@ impl<'a> Options<'a> {
     }
 }
 
-/// Say who this server is.
+/// Writes the HELLO reply, which describes the server and the connection.
 fn introduce(call: &mut Call<'_>) {
     let identity = &call.server.identity;
     let role = if call.server.topology.is_replica() { "replica" } else { "master" };
@@ -200,7 +202,6 @@ fn introduce(call: &mut Call<'_>) {
     }
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("auth", -2, Group::Connection, auth)
         .flags(BEFORE_AUTH)
@@ -230,7 +231,7 @@ mod tests {
     fn guarded() -> Node {
         let mut node = Node::alone();
         node.run("CONFIG SET requirepass secret");
-        // A new client has to say the password; one that was there before it was set does not.
+        // A client that connected before the password was set stays authenticated until RESET.
         assert_eq!(node.run("PING"), "+PONG\r\n");
         assert_eq!(node.run("RESET"), "+RESET\r\n");
         node
@@ -310,7 +311,8 @@ mod tests {
         node.core.server.access.internal_secret = b"new\nold".to_vec();
         let change = [&b"AUTH"[..], b"internal connection", b"SECRET", b"next"];
         assert_eq!(node.run_words(&change), b"-ERR syntax error\r\n");
-        // One before has to be proved: it may have been made from a password.
+        // The previous secret is accepted only by challenge-response, because it may be derived from a
+        // password.
         assert_eq!(node.run_words(&[b"AUTH", b"internal connection", b"old"]), WRONG_PASS.as_bytes());
         assert_eq!(node.run_words(&[b"AUTH", b"internal connection", b"new"]), b"+OK\r\n");
         assert_eq!(node.run_words(&change), b"+OK\r\n");

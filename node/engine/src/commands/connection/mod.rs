@@ -1,4 +1,4 @@
-//! Commands about the connection itself.
+//! Connection commands: AUTH, HELLO, PING, ECHO, RESET, QUIT and SELECT.
 
 mod hello;
 mod ping;
@@ -10,12 +10,11 @@ use crate::commands::Command;
 
 const ALWAYS: Flags = Flags::LOADING.union(Flags::STALE).union(Flags::FAST);
 
-/// Of what is served to a client that has yet to say its password.
+/// Flags of the commands that are allowed before authentication.
 const BEFORE_AUTH: Flags = ALWAYS.union(Flags::NOSCRIPT).union(Flags::NO_AUTH).union(Flags::ALLOW_BUSY);
 
 const fn row(name: &'static str, arity: i32, handler: crate::commands::Handler, flags: Flags) -> Command {
     Command::new(name, arity, Group::Connection, handler).flags(flags)
 }
 
-/// The tables of this folder.
 pub(super) const TABLES: &[&[Command]] = &[hello::TABLE, ping::TABLE, reset::TABLE, select::TABLE];

@@ -13,7 +13,7 @@ use crate::resp::Protocol;
 fn ping(call: &mut Call<'_>) -> CommandResult {
     let subscribed = call.session.flags.contains(SessionFlags::SUBSCRIBED);
     match call.args.len() {
-        // As every message is an array to such a client, so is this.
+        // A RESP2 subscriber expects every reply to be an array.
         1 | 2 if subscribed && call.reply.protocol == Protocol::Resp2 => {
             call.reply.array(2);
             call.reply.bulk(b"pong");
@@ -42,7 +42,6 @@ fn echo(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     row("ping", -1, ping, Flags::FAST)
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])

@@ -30,7 +30,6 @@ fn quit(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     row("reset", 1, reset, BEFORE_AUTH).about("6.2.0", "Make the connection as it was when it was new."),
     row("quit", -1, quit, BEFORE_AUTH).about("1.0.0", "Close the connection."),

@@ -13,7 +13,6 @@ fn select(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[row("select", 2, select, ALWAYS.union(Flags::ALLOW_BUSY))
     .usage("index")
     .about("1.0.0", "Choose the database.")];

@@ -1,4 +1,4 @@
-//! The arguments of a command as COMMAND DOCS shows them.
+//! Writes a command's arguments in the format of COMMAND DOCS.
 
 use std::ops::Range;
 
@@ -6,8 +6,8 @@ use super::usage::{Argument, Kind, parse};
 use crate::command_table::CommandSpec;
 use crate::resp::Reply;
 
-/// Names of values that are integers; of the others, [`FLOATS`], [`KEYS`], [`PATTERNS`] and `unix-time-*` have types
-/// of their own and all else is a string.
+/// Argument names of type integer. [`FLOATS`], [`KEYS`], [`PATTERNS`] and `unix-time-*` have their own types,
+/// and every other argument is a string.
 const INTEGERS: &[&str] = &[
     "bit",
     "bits",
@@ -55,7 +55,7 @@ const KEYS: &[&str] =
     &["destination", "destkey", "dst", "key", "key1", "key2", "newkey", "source", "sourcekey", "src"];
 const PATTERNS: &[&str] = &["match-pattern", "pattern"];
 
-/// Write the arguments of a command as an array of maps.
+/// Writes a command's arguments as an array of maps.
 pub(super) fn write_arguments(reply: &mut Reply, spec: &CommandSpec) {
     let arguments = parse(spec.usage);
     let mut keys = 0..spec.key_specs.len();
@@ -88,7 +88,8 @@ impl Argument {
         }
     }
 
-    /// A name by which clients distinguish arguments; groups have their token's or their type's.
+    /// Returns the name that identifies the argument to clients. A group is named after its token or its
+    /// type.
     fn name(&self) -> String {
         match (&self.kind, self.token) {
             (Kind::Value(name), _) => (*name).to_owned(),
@@ -97,7 +98,8 @@ impl Argument {
         }
     }
 
-    /// Write the argument; `keys` has the numbers of the key specifications that no argument before stood for.
+    /// Writes the argument. `keys` yields the indexes of the key specifications not yet assigned to an
+    /// earlier argument.
     fn write(&self, reply: &mut Reply, keys: &mut Range<usize>) {
         let begun = reply.begin();
         let mut pairs = 2;

@@ -1,4 +1,4 @@
-//! COMMAND DOCS: what commands are for, for people and for the hints of command lines.
+//! COMMAND DOCS: command documentation for people and for CLI hints.
 
 use super::arguments::write_arguments;
 use super::row_named;

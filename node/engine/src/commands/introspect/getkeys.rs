@@ -20,7 +20,7 @@ pub(super) fn getkeysandflags(call: &mut Call<'_>) -> CommandResult {
     let keys = keys_of(command)?;
     call.reply.array(keys.len());
     for (index, flags) in keys {
-        // These two describe the specification, not what becomes of the key.
+        // These two flags describe the key specification, not how the key is accessed.
         let flags = flags - KeyFlags::INCOMPLETE - KeyFlags::VARIABLE_FLAGS;
         call.reply.array(2);
         call.reply.bulk(command.get(index));
@@ -31,7 +31,7 @@ pub(super) fn getkeysandflags(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The keys of a command that is an argument of this one.
+/// Returns the keys of the command passed to COMMAND GETKEYS.
 fn keys_of(command: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, CommandError> {
     let name = command.get(0);
     let found = registry().find(name).and_then(|entry| with_subcommand(entry, command));
@@ -45,7 +45,7 @@ fn keys_of(command: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, CommandError> {
     }
     match keys_and_flags(spec, command) {
         Ok(keys) if !keys.is_empty() => Ok(keys),
-        // A wrong number of keys counts as none, as in Valkey.
+        // An invalid key count is treated as no keys, as in Valkey.
         _ if spec.flags.contains(Flags::NO_MANDATORY_KEYS) => Ok(Vec::new()),
         _ => Err(CommandError::text("ERR Invalid arguments specified for command")),
     }

@@ -1,4 +1,4 @@
-//! COMMAND and COMMAND INFO: rows of the command table as replies.
+//! COMMAND and COMMAND INFO, which return rows of the command table.
 
 use super::row_named;
 use crate::command_table::{
@@ -53,7 +53,7 @@ fn write_row(reply: &mut Reply, entry: Entry) {
     registry().subcommands(entry).iter().copied().for_each(|subcommand| write_row(reply, subcommand));
 }
 
-/// A set of simple strings.
+/// Writes a set of simple strings.
 fn write_names<'a>(reply: &mut Reply, names: impl Iterator<Item = &'a str>) {
     let begun = reply.begin();
     let mut count = 0;
@@ -104,7 +104,7 @@ enum Word {
     Number(i64),
 }
 
-/// A part of a key specification: its type and what belongs to that type.
+/// Writes the `begin_search` or `find_keys` part of a key specification: its type and that type's fields.
 fn write_search(reply: &mut Reply, kind: &str, fields: &[(&str, Word)]) {
     reply.map(2);
     reply.bulk(b"type");

@@ -11,14 +11,14 @@ pub(super) fn count(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Which commands COMMAND LIST gives.
+/// The FILTERBY option of COMMAND LIST.
 enum Filter<'a> {
     All,
-    /// Those of a module, and there are no modules.
+    /// The commands of a module. Matches nothing, because modules are not supported.
     Module,
-    /// Those of an ACL category; none if there is no such category.
+    /// The commands in an ACL category. An unknown category matches nothing.
     Category(Option<Category>),
-    /// Those whose name, subcommands as `container|name`, matches a pattern in upper or lower case.
+    /// The commands whose name matches a glob pattern, ignoring case. Subcommands are named `container|name`.
     Pattern(&'a [u8]),
 }
 

@@ -1,4 +1,4 @@
-//! COMMAND: the command table as clients ask for it.
+//! COMMAND and MODULE: introspection of the command table.
 
 mod arguments;
 mod docs;
@@ -17,7 +17,7 @@ use crate::command_table::{Category, Entry, Flags, Group};
 use crate::commands::Command;
 use crate::commands::{Handler, help, registry};
 
-/// The row of `name` or `container|name`, in upper or lower case.
+/// Looks up `name` or `container|name`, ignoring case.
 pub(super) fn row_named(name: &[u8]) -> Option<Entry> {
     let mut words = name.split(|byte| *byte == b'|');
     let entry = registry().find(words.next()?)?;
@@ -38,10 +38,8 @@ const fn row(name: &'static str, arity: i32, since: &'static str, handler: Handl
         .about(since, "")
 }
 
-/// The tables of this folder.
 pub(super) const TABLES: &[&[Command]] = &[TABLE];
 
-/// The rows of this file.
 const TABLE: &[Command] = &[
     Command::container(
         "command",

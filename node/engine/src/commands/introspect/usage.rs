@@ -1,27 +1,27 @@
-//! The arguments of a command, read from its row's usage line.
+//! Parses a command's usage line into the argument tree of COMMAND DOCS.
 
-/// What an argument is made of.
+/// The kind of an argument.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A word that is typed as it is.
+    /// A literal keyword.
     Token,
-    /// A value with a name.
+    /// A named value.
     Value(&'static str),
-    /// One of several.
+    /// A choice of one of several arguments.
     OneOf(Vec<Argument>),
-    /// All of several.
+    /// A sequence of arguments that belong together.
     Block(Vec<Argument>),
 }
 
-/// An argument of a command.
+/// One argument in a command's syntax.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Argument {
     pub kind: Kind,
-    /// The word that stands before it, or that it is.
+    /// The keyword that precedes the argument, or the keyword itself for `Kind::Token`.
     pub token: Option<&'static str>,
     pub optional: bool,
     pub multiple: bool,
-    /// The token is repeated with each of several.
+    /// The keyword is repeated with every repetition of the argument.
     pub multiple_token: bool,
 }
 
@@ -30,7 +30,7 @@ impl Argument {
         Self { kind, token: None, optional: false, multiple: false, multiple_token: false }
     }
 
-    /// What it is made of, if it is not one word.
+    /// Returns the nested arguments of a choice or a block.
     pub fn parts(&self) -> &[Argument] {
         match &self.kind {
             Kind::OneOf(parts) | Kind::Block(parts) => parts,
@@ -39,19 +39,19 @@ impl Argument {
     }
 }
 
-/// Take a usage line apart.
+/// Parses a usage line.
 pub(super) fn parse(usage: &'static str) -> Vec<Argument> {
     let mut words = Words { rest: usage };
     words.alternatives(None).pop().unwrap_or_default()
 }
 
-/// What is left of a usage line.
+/// A parser that holds the unread rest of a usage line.
 struct Words {
     rest: &'static str,
 }
 
 impl Words {
-    /// The next bracket or word.
+    /// Returns the next bracket or word.
     fn next(&mut self) -> Option<&'static str> {
         self.rest = self.rest.trim_start();
         let length = match self.rest.as_bytes().first()? {
@@ -63,7 +63,7 @@ impl Words {
         Some(word)
     }
 
-    /// Sequences with `|` between them, up to the closing bracket or the end.
+    /// Parses sequences separated by `|`, up to the closing bracket or the end of the line.
     fn alternatives(&mut self, closing: Option<&'static str>) -> Vec<Vec<Argument>> {
         let mut all = Vec::new();
         let mut sequence: Vec<Argument> = Vec::new();
@@ -73,13 +73,13 @@ impl Words {
                 _ if Some(word) == closing => break,
                 "|" => all.push(joined(std::mem::take(&mut sequence))),
                 "[" => match self.alternatives(Some("]")) {
-                    // `x | y [x | y ...]`: all that was read so far.
+                    // `x | y [x | y ...]`: everything parsed so far repeats.
                     repeated
                         if repeated.len() > 1 && repeated.last().is_some_and(|last| is_repetition(last)) =>
                     {
                         all_repeated = true;
                     }
-                    // `x [x ...]`: what stands in the brackets repeats what stands before them.
+                    // `x [x ...]`: the bracketed part repeats the arguments before it.
                     mut repeated if repeated.last().is_some_and(|last| is_repetition(last)) => {
                         let body = repeated.pop().unwrap_or_default();
                         repeat(&mut sequence, &body[..body.len() - 1]);
@@ -99,7 +99,7 @@ impl Words {
 }
 
 impl From<&'static str> for Argument {
-    /// A single word: in lower case it names a value, else it is typed as it is.
+    /// Converts a single word: a named value if it starts in lower case, otherwise a literal keyword.
     fn from(word: &'static str) -> Self {
         if word.starts_with(|first: char| first.is_ascii_lowercase()) {
             return Self::new(Kind::Value(word));
@@ -112,22 +112,23 @@ fn is_repetition(sequence: &[Argument]) -> bool {
     sequence.last().is_some_and(|last| last.token == Some("..."))
 }
 
-/// Mark as repeated what stands at the end of a sequence and again in `body`.
+/// Marks the tail of `sequence` that matches `body` as repeatable.
 fn repeat(sequence: &mut Vec<Argument>, body: &[Argument]) {
-    // The body is joined already, the sequence is not: count the words that the body's arguments were made of.
+    // Keywords are already attached to their values in `body` but not in `sequence`, so count the original
+    // elements.
     let length: usize = body.iter().map(words_in).sum();
     let repeated = sequence.split_off(sequence.len().saturating_sub(length));
     let multiple_token = repeated.first().is_some_and(|first| first.kind == Kind::Token);
     sequence.push(Argument { multiple: true, multiple_token, ..grouped(joined(repeated)) });
 }
 
-/// Members of an unjoined sequence that an argument was made of.
+/// Returns how many elements an argument occupied before [`joined`] attached its keyword.
 fn words_in(argument: &Argument) -> usize {
     let apart = argument.kind != Kind::Token && !argument.multiple_token && !argument.optional;
     1 + usize::from(apart && argument.token.is_some())
 }
 
-/// Give each token that stands before a required value to that value.
+/// Attaches each keyword that precedes a required value to that value.
 fn joined(sequence: Vec<Argument>) -> Vec<Argument> {
     let takes_token = |argument: &Argument| {
         !argument.optional && argument.token.is_none() && !matches!(argument.kind, Kind::Token)
@@ -146,12 +147,12 @@ fn joined(sequence: Vec<Argument>) -> Vec<Argument> {
     arguments
 }
 
-/// Several arguments as one.
+/// Combines several arguments into one block.
 fn grouped(mut arguments: Vec<Argument>) -> Argument {
     if arguments.len() == 1 && !arguments[0].optional {
         return arguments.remove(0);
     }
-    // The word in front is the whole block's.
+    // The leading keyword belongs to the whole block.
     let token = match arguments.first_mut() {
         Some(Argument { kind: Kind::Value(_), token, optional: false, multiple: false, .. }) => token.take(),
         _ => None,
@@ -170,7 +171,7 @@ fn one_of(mut choices: Vec<Vec<Argument>>) -> Argument {
 mod tests {
     use super::*;
 
-    /// The usage line of arguments, as a client makes it from COMMAND DOCS.
+    /// Renders arguments as a usage line, the way a client does from COMMAND DOCS.
     fn shown(arguments: &[Argument], between: &str) -> String {
         arguments.iter().map(shown_one).collect::<Vec<_>>().join(between)
     }

@@ -1,4 +1,4 @@
-//! What is for whoever runs the server. What memcached's own way to lay out memory asks for has no meaning here.
+//! memcached's administrative commands. Those that tune its slab allocator or LRU have no effect here.
 
 use super::dump::{metadump, mgdump};
 use super::{BAD_FORMAT, answer};
@@ -26,7 +26,8 @@ pub(super) fn cache_memlimit(call: &mut Call<'_>, words: Args<'_>) -> CommandRes
     answer(call, b"OK")
 }
 
-/// lru_crawler (metadump | mgdump) classes; or what starts and stops memcached's own crawler
+/// lru_crawler (metadump | mgdump) classes. The subcommands that control memcached's crawler thread are
+/// accepted and ignored.
 pub(super) fn lru_crawler(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     match (words.get(0), words.len()) {
         (b"metadump", 2) => metadump(call),
@@ -40,7 +41,8 @@ pub(super) fn lru_crawler(call: &mut Call<'_>, words: Args<'_>) -> CommandResult
     }
 }
 
-/// slabs automove ..., or slabs reassign source destination: as all values are of one class, there is nothing to be moved.
+/// slabs automove ..., or slabs reassign source destination. All values are in one slab class, so there is
+/// nothing to move.
 pub(super) fn slabs(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     match words.get(0) {
         b"automove" if words.len() > 1 => answer(call, b"OK"),
@@ -64,7 +66,7 @@ pub(super) fn lru(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     }
 }
 
-/// watch ...: MONITOR at a port of Redis's protocol shows more.
+/// watch ...: not supported. Use MONITOR on a RESP port, which shows more.
 pub(super) fn watch(_call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {
     Err(CommandError::text("CLIENT_ERROR watch commands not allowed"))
 }

@@ -1,4 +1,4 @@
-//! Counters: numbers of 64 bits without a sign.
+//! `incr` and `decr` on unsigned 64-bit counters.
 
 use super::number::{replicate_item, set_item};
 use super::store::edit;
@@ -36,17 +36,17 @@ fn count(call: &mut Call<'_>, up: bool) -> CommandResult {
     }
 }
 
-/// What became of such requests.
+/// Returns the hit and miss counters of `incr` or `decr`.
 pub(super) fn outcomes<'a>(call: &'a mut Call<'_>, up: bool) -> &'a mut Outcomes {
     let stats = &mut call.server.stats.memcached;
     if up { &mut stats.incrs } else { &mut stats.decrs }
 }
 
-/// Add to a key's number, beyond the highest from 0 on, or take from it, down to 0; the new number, or `None` if there is no
-/// such key.
+/// Increments a counter, wrapping around at 2^64, or decrements it, stopping at 0. Returns the new value, or
+/// `None` if the key does not exist.
 ///
 /// # Errors
-/// Its value is no number.
+/// The stored value is not a number.
 pub(super) fn add(
     call: &mut Call<'_>,
     key: &HashedKey<'_>,
@@ -69,7 +69,7 @@ pub(super) fn add(
     }
     call.changed(EventClass::STRING, "incrby", key);
     if call.is_replicated {
-        // Redis's command does the same if it would come to the same number.
+        // Replicate as INCRBY or DECRBY if that gives the same result; otherwise as SET.
         let (name, difference) = if up { (b"INCRBY", new.wrapping_sub(old)) } else { (b"DECRBY", old - new) };
         let mut digits = itoa::Buffer::new();
         if is_canonical && i64::try_from(difference).is_ok() {
@@ -83,14 +83,14 @@ pub(super) fn add(
     Ok(Some(new))
 }
 
-/// A counter that is out of date is so after it was counted on.
+/// Restores the stale and lease flags, which an increment or decrement must not clear.
 fn keep_state(call: &mut Call<'_>, key: &HashedKey<'_>, item: Item) {
     if item.state.intersects(ItemState::STALE | ItemState::LEASED) {
         set_item(call, key, item.with_number(0));
     }
 }
 
-/// A value as a number, and whether Redis takes it for one as well.
+/// Parses a value as a counter. Also returns whether Redis would accept it as an integer.
 fn number(entry: &EntryRef<'_>) -> Result<(u64, bool), CommandError> {
     match string_value(entry)? {
         Value::Int(value) => u64::try_from(value).map(|value| (value, true)).map_err(|_| NO_NUMBER),
@@ -101,8 +101,8 @@ fn number(entry: &EntryRef<'_>) -> Result<(u64, bool), CommandError> {
     }
 }
 
-/// The number that a text begins with, as memcached reads it: blanks may stand before it, and behind it blanks and then anything.
-/// Memcached itself leaves blanks behind numbers that have become shorter.
+/// Parses the number at the start of `text` as memcached does: leading whitespace is skipped, and anything
+/// after trailing whitespace is ignored. memcached itself pads numbers with spaces when they get shorter.
 fn leading_number(text: &[u8]) -> Option<u64> {
     let text = text.trim_ascii_start();
     let text = text.strip_prefix(b"+").unwrap_or(text);

@@ -1,4 +1,4 @@
-//! What is about the connection, not about data.
+//! memcached's connection commands: `version`, `verbosity` and `quit`.
 
 use super::{BAD_FORMAT, answer};
 use crate::clients::SessionFlags;

@@ -1,4 +1,5 @@
-//! Lists of the strings of a database, as memcached's tools read them.
+//! Key dumps for memcached's tools: `lru_crawler metadump`, `lru_crawler mgdump` and `stats cachedump`. Only
+//! string keys are listed.
 
 use std::io::Write;
 
@@ -13,21 +14,21 @@ use crate::commands::text::length_of;
 use crate::keyspace::EntryRef;
 use crate::resp::{Args, parse_u64};
 
-/// Memcached has fewer classes than this. All values are of the first.
+/// Slab class ids are below this limit. All values are reported in class 1.
 const CLASSES: u64 = 64;
 const CLASS: u64 = 1;
-/// `stats cachedump` answers no more.
+/// Maximum size of a `stats cachedump` reply.
 const CACHEDUMP_BYTES_MAX: usize = 2 << 20;
 
-/// Keys that one slice of a listing visits. Other clients are served between two slices.
+/// The number of keys that one slice of a listing visits. Other clients are served between slices.
 const SLICE_KEYS: usize = 256;
 
-/// lru_crawler metadump classes: what is known of each. Its lines end as memcached's do.
+/// lru_crawler metadump classes: lists the metadata of each key, with the same line endings as memcached.
 pub(super) fn metadump(call: &mut Call<'_>) -> CommandResult {
     list_slice(call, b"END\r\n", write_facts)
 }
 
-/// lru_crawler mgdump classes: the request that gets each.
+/// lru_crawler mgdump classes: lists an `mg` request for each key.
 pub(super) fn mgdump(call: &mut Call<'_>) -> CommandResult {
     list_slice(call, b"EN\r\n", |out, entry, _| {
         out.extend_from_slice(b"mg ");
@@ -41,7 +42,8 @@ pub(super) fn mgdump(call: &mut Call<'_>) -> CommandResult {
     })
 }
 
-/// Write the next slice of the client's listing, and `end` after the last one. The guarantees are those of SCAN.
+/// Writes the next slice of the client's listing, and `end` after the last slice. The guarantees are the same
+/// as for SCAN.
 fn list_slice(
     call: &mut Call<'_>,
     end: &[u8],
@@ -62,7 +64,8 @@ fn list_slice(
     Ok(())
 }
 
-/// stats cachedump class limit: keys, with the length of each value and the Unix time of its end. 0 is no limit.
+/// stats cachedump class limit: lists keys with their value length and Unix expiry time. A limit of 0 means
+/// unlimited.
 pub(super) fn cachedump(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     if words.len() < 3 {
         return Err(CommandError::text("CLIENT_ERROR bad command line"));
@@ -94,7 +97,7 @@ pub(super) fn cachedump(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Visit the strings of the database, until `visit` wants no more.
+/// Visits the string keys of the database until `visit` returns false.
 fn each(call: &Call<'_>, mut visit: impl FnMut(&EntryRef<'_>) -> bool) {
     const ENTRIES: usize = 1_000;
     let (now_ms, mut cursor, mut goes_on) = (call.now.unix_ms(), 0, true);
@@ -108,12 +111,12 @@ fn each(call: &Call<'_>, mut visit: impl FnMut(&EntryRef<'_>) -> bool) {
     }
 }
 
-/// Whether a key can stand in a line as it is.
+/// Returns whether a key can be written unescaped in the text protocol.
 fn is_word(key: &[u8]) -> bool {
     !key.is_empty() && !key.iter().any(|byte| *byte <= b' ' || *byte == 127)
 }
 
-/// A key as a part of an address, as memcached writes it.
+/// Writes a URL-encoded key, as memcached does.
 fn write_key(out: &mut Vec<u8>, key: &[u8]) {
     for byte in key {
         if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~') {

@@ -1,4 +1,4 @@
-//! Values for clients, with or without another lifetime.
+//! Retrieval and touch commands: `get`, `gets`, `gat`, `gats` and `touch`.
 
 use super::lifetime::{expiry, parse_seconds};
 use super::number::number;
@@ -11,7 +11,7 @@ use crate::config::EventClass;
 use crate::keyspace::{EntryRef, HashedKey, Item, NewExpiry, Value, ValueType};
 use crate::resp::{Args, Reply};
 
-/// Keys whose cache misses are waited for together.
+/// The number of keys prefetched together, so that their CPU cache misses overlap.
 const PREFETCH_KEYS: usize = 16;
 const BAD_EXPTIME: CommandError = CommandError::text("CLIENT_ERROR invalid exptime argument");
 
@@ -42,8 +42,8 @@ fn get_all<const NUMBERED: bool>(call: &mut Call<'_>) -> CommandResult {
     answer(call, b"END")
 }
 
-/// Answer with a key's value; false if it has none. One of another type is none, as for MGET: an error would be the answer to all
-/// keys of the request, and clients take it for a fault of the server.
+/// Writes a key's value, or returns false on a miss. A key of another type is a miss, as in MGET: an error
+/// would fail all keys of the request, and clients would treat it as a server failure.
 #[inline]
 fn get_one<const NUMBERED: bool>(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result<bool, CommandError> {
     let Some(entry) = call.keys.fetch(key).filter(is_string) else { return Ok(false) };
@@ -59,13 +59,13 @@ fn get_one<const NUMBERED: bool>(call: &mut Call<'_>, key: &HashedKey<'_>) -> Re
     Ok(found.is_some())
 }
 
-/// Whether a key has a value that clients of memcached's protocol can get.
+/// Returns whether the entry is a string, the only type that memcached clients can read.
 #[inline]
 pub(super) fn is_string(entry: &EntryRef<'_>) -> bool {
     entry.value_type() == ValueType::String
 }
 
-/// `VALUE key flags length [number]`, and the value.
+/// Writes `VALUE key flags length [cas]` and the value.
 #[inline]
 fn write_value(reply: &mut Reply, entry: &EntryRef<'_>, number: Option<u64>) {
     let value = entry.value();
@@ -83,14 +83,14 @@ fn write_value(reply: &mut Reply, entry: &EntryRef<'_>, number: Option<u64>) {
     write_bytes(reply, value);
 }
 
-/// A value and a line end.
+/// Writes a value followed by CRLF.
 #[inline]
 pub(super) fn write_bytes(reply: &mut Reply, value: Value<'_>) {
     write_data(reply, value);
     reply.raw(b"\r\n");
 }
 
-/// Write the bytes of a value.
+/// Writes the raw bytes of a value.
 #[inline]
 pub(super) fn write_data(reply: &mut Reply, value: Value<'_>) {
     match value {
@@ -100,12 +100,12 @@ pub(super) fn write_data(reply: &mut Reply, value: Value<'_>) {
     }
 }
 
-/// gat exptime key [key ...], each key by itself
+/// gat exptime key [key ...]. Called once per key.
 pub(super) fn gat(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     get_and_touch::<false>(call, words)
 }
 
-/// gats exptime key [key ...], each key by itself
+/// gats exptime key [key ...]. Called once per key.
 pub(super) fn gats(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     get_and_touch::<true>(call, words)
 }
@@ -133,7 +133,7 @@ pub(super) fn touch(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     answer(call, b"TOUCHED")
 }
 
-/// Look up the item whose expiry is about to change, and count the hit or miss.
+/// Looks up the item whose expiry is about to change, and counts the hit or miss.
 ///
 /// # Errors
 /// The key holds another type.
@@ -146,7 +146,7 @@ pub(super) fn find_for_touch(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result
     Ok(item)
 }
 
-/// Let a key live for so long from now on, if there is one.
+/// Applies a memcached expiration time to a key, if it exists.
 pub(super) fn live_for(call: &mut Call<'_>, key: &HashedKey<'_>, seconds: i64) {
     let Some(old_ms) = call.keys.glance(key).map(|entry| entry.expiry_ms()) else { return };
     match expiry(call, seconds) {

@@ -1,5 +1,4 @@
-//! What clients were told, against a plain twin: numbers of values, and databases that are to be emptied. Meanwhile nodes die and
-//! start again, with clocks that differ.
+//! Model-based test of CAS tokens and delayed flushes under failovers, restarts and clock skew.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -20,24 +19,25 @@ const CLOCKS_APART_MS: u64 = 4_000;
 struct Value {
     text: String,
     flags: u32,
-    /// No other value ever has it, under whatever key.
+    /// Unique to this value, across all keys.
     version: u64,
 }
 
-/// What a node should have.
+/// The reference model: the state that a node should have.
 #[derive(Clone, Debug, Default)]
 struct Twin {
     values: BTreeMap<(u64, &'static str), Value>,
     flushes: BTreeMap<u64, i64>,
 }
 
-/// A number that a client was given.
+/// A CAS token that a client has received.
 #[derive(Clone, Copy)]
 struct Known {
     place: (u64, &'static str),
     number: u64,
     version: u64,
-    /// How often all numbers were void by then, or some may have been lost.
+    /// The value of `World::losses` at that time: the number of events that invalidated all tokens or may
+    /// have lost some.
     losses: u64,
 }
 
@@ -48,21 +48,21 @@ struct World {
     versions: u64,
     losses: u64,
     primary: Node,
-    /// How far its clock is ahead of the world's.
+    /// How far the primary's clock is ahead of the simulated time.
     ahead_ms: i64,
     twin: Twin,
     replica: Node,
-    /// What the replica has of it.
+    /// The model state that has reached the replica.
     heard: Twin,
     directory: Scratch,
     saved: Option<Twin>,
     known: Vec<Known>,
-    /// All numbers that were ever given, with the versions that they stand for.
+    /// Every CAS token ever issued, with the value version that it identifies.
     given: HashMap<u64, u64>,
     log: Vec<String>,
 }
 
-/// A node that has what is saved in the directory, if anything is.
+/// Starts a node. With `has_data`, it loads the dump in `directory`.
 fn start(directory: &Scratch, number: u64, has_data: bool) -> Node {
     let mut node = Node::alone();
     node.core.server.config.dir = directory.path().display().to_string();
@@ -110,7 +110,7 @@ impl World {
         self.now_ms + self.ahead_ms
     }
 
-    /// Ask the primary in memcached's protocol.
+    /// Sends a memcached request to the primary.
     fn ask(&mut self, db: u64, request: &str) -> String {
         let Node { core, session, .. } = &mut self.primary;
         session.db = db as usize;
@@ -126,7 +126,7 @@ impl World {
         answer
     }
 
-    /// Ask it in Redis's.
+    /// Sends a Redis command to the primary.
     fn run(&mut self, db: u64, command: &str) -> String {
         self.primary.session.db = db as usize;
         let answer = self.primary.run(command);
@@ -134,7 +134,7 @@ impl World {
         answer
     }
 
-    /// A value that is at a place from now on; `flags`: other than before.
+    /// Stores a new value in the model. If `flags` is `None`, the previous flags are kept.
     fn store(&mut self, place: (u64, &'static str), text: String, flags: Option<u32>) {
         self.versions += 1;
         let before = self.twin.values.get(&place).map_or(0, |value| value.flags);
@@ -174,7 +174,7 @@ impl World {
                 self.twin.values.remove(&place);
             }
             7 => {
-                // The same value lives on.
+                // The value is unchanged, so it keeps its version.
                 self.ask(db, &format!("touch {key} 0"));
             }
             8 => {
@@ -207,7 +207,7 @@ impl World {
         self.compare();
     }
 
-    /// Let the time be what it is, and what is due happen.
+    /// Sets the primary's clock and runs the delayed flushes that are due, on the node and in the model.
     fn look_at_clock(&mut self) {
         let time_ms = self.time_ms();
         let now = &mut self.primary.core.server.now;
@@ -236,7 +236,7 @@ impl World {
         }
     }
 
-    /// Store a value if there is still the one that a client knows.
+    /// Attempts a compare-and-swap with a previously issued token.
     fn use_number(&mut self) {
         if self.known.is_empty() {
             return;
@@ -322,7 +322,7 @@ impl World {
         }
     }
 
-    /// Have the replica hear of all that has happened.
+    /// Applies the pending replication stream to the replica.
     fn replicate(&mut self) {
         let Node { core, .. } = &mut self.primary;
         core.server.settle(&mut core.keyspace);
@@ -345,7 +345,8 @@ impl World {
         self.log.push("replicated".to_owned());
     }
 
-    /// The primary dies. The replica goes on with what it has heard, or else the next process with what was saved.
+    /// Kills the primary. Either the replica is promoted with the data it has received, or a new process
+    /// loads the last dump.
     fn lose_primary(&mut self) {
         self.losses += 1;
         self.nodes += 1;
@@ -363,7 +364,7 @@ impl World {
         self.primary.core.keyspace.expiry_mode = ExpiryMode::Remove;
         self.primary.follow();
         self.look_at_clock();
-        // The next replica begins with a copy of everything.
+        // The new replica starts from a full snapshot.
         save_now(&mut self.primary.core.keyspace, &mut self.primary.core.server).expect("a dump");
         self.nodes += 1;
         self.replica = start(&self.directory, self.nodes, true);
@@ -375,7 +376,7 @@ impl World {
         self.primary.core.server.stream.forget_selected();
     }
 
-    /// The primary has what its twin has.
+    /// Asserts that the primary's data matches the model.
     fn compare(&mut self) {
         self.look_at_clock();
         for db in 0..DATABASES {
@@ -390,7 +391,7 @@ impl World {
         }
     }
 
-    /// What has happened lately.
+    /// Returns the most recent events, for failure messages.
     fn story(&self) -> String {
         self.log[self.log.len().saturating_sub(60)..].join("\n")
     }

@@ -1,21 +1,22 @@
-//! How long a value lives, as memcached's clients say it.
+//! memcached expiration times (`exptime`).
 
 use crate::commands::call::Call;
 use crate::keyspace::NewExpiry;
 use crate::resp::parse_u64;
 
-/// Up to so many seconds are counted from now; more are a Unix time.
+/// Values up to 30 days are relative to now. Larger values are Unix times.
 const RELATIVE_S_MAX: i64 = 60 * 60 * 24 * 30;
-/// The end of the year 9999: later times are taken for that one.
+/// The end of the year 9999. Later times are clamped to it.
 const SECONDS_MAX: i64 = 253_402_300_799;
 
-/// A number with a sign. Memcached keeps 32 bits of it, so that a time from 2038 on has been over for long.
+/// Parses a signed expiration time. memcached truncates it to 32 bits, which puts times from 2038 on in the
+/// past.
 pub(super) fn parse_seconds(word: &[u8]) -> Option<i64> {
     let (sign, digits) = word.strip_prefix(b"-").map_or((1, word), |digits| (-1, digits));
     Some(sign * i64::try_from(parse_u64(digits)?).ok()?.min(SECONDS_MAX))
 }
 
-/// The deadline of a value: never for 0, and a time that is over for what is negative.
+/// Converts an expiration time to a deadline. 0 means no expiry, and a negative value means already expired.
 pub(super) fn expiry(call: &Call<'_>, seconds: i64) -> NewExpiry {
     match seconds {
         0 => NewExpiry::None,

@@ -1,7 +1,8 @@
-//! What memcached's protocol asks for, a function for each word that its lines begin with.
+//! The commands of the memcached protocol, with one handler per command name.
 //!
-//! Each stands beside the command of Redis that does the same to the data (`like`): it passes that one's checks, is counted and
-//! logged with it, and allowed to those users who may run that. So it uses the same keys, deadlines and events.
+//! Each command has an equivalent Redis command (`like`) with the same effect on the data. It passes that
+//! command's checks, is counted and logged as that command, and needs the same ACL permission. Both protocols
+//! therefore share keys, expiry times and keyspace events.
 
 mod admin;
 mod arithmetic;
@@ -28,21 +29,23 @@ use crate::resp::{Args, KEY_BYTES_MAX};
 
 const BAD_FORMAT: CommandError = CommandError::text("CLIENT_ERROR bad command line format");
 
-/// Runs a request. The arguments are those that the command of Redis would have; the other words of the line follow apart.
+/// A request handler. `call.args` holds the arguments of the equivalent Redis command; the line's other
+/// arguments are passed separately.
 type Run = fn(&mut Call<'_>, Args<'_>) -> CommandResult;
 
-/// A word that lines begin with.
+/// A memcached command.
 pub struct Verb {
     name: &'static str,
-    /// The row of the command of Redis that does the same.
+    /// The equivalent Redis command.
     like: Entry,
-    /// The same where a word behind the key begins with one of these letters.
+    /// Overrides `like` if a meta flag starts with one of these letters.
     like_with: &'static [(&'static [u8], &'static str)],
-    /// Further commands that the user needs permission for if a flag begins with one of these letters.
+    /// Additional commands that the user needs permission for if a meta flag starts with one of these
+    /// letters.
     also_with: &'static [(&'static [u8], &'static str)],
-    /// How many of the words are that command's arguments.
+    /// The number of leading arguments that belong to the equivalent Redis command.
     pub args_len: usize,
-    /// How many words there may be, data included.
+    /// The minimum and maximum number of arguments, including the data block.
     words_min: usize,
     words_max: usize,
     /// The lowest index at which a final `noreply` is an option; `ANY` if the command has no such option.
@@ -52,18 +55,19 @@ pub struct Verb {
     run: Run,
 }
 
-/// How a line is taken apart.
+/// The layout of a request's arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The first key is the first argument.
+    /// The first argument is the key.
     Usual,
-    /// Each word is a key.
+    /// Every argument is a key.
     Keys,
-    /// Each word behind the first is a key, and each a request of its own.
+    /// Every argument after the first is a key, and each key runs as a separate request.
     TouchedKeys,
-    /// There is no key.
+    /// The command has no key.
     Plain,
-    /// Flags stand behind the key, one of which says that it is in base64. The key as it came is among the other words, too.
+    /// The key is followed by flags, one of which may mark it as base64. The undecoded key is also passed
+    /// with the other arguments.
     Meta,
 }
 
@@ -106,22 +110,22 @@ impl Verb {
         Self { kind, ..self }
     }
 
-    /// It may give a value a number, which replicas have to know as well.
+    /// Marks a command that may assign a CAS token, which must be replicated.
     fn numbers(self) -> Self {
         Self { flags: Flags::MAY_REPLICATE, ..self }
     }
 
-    /// Whether a line may have so many words.
+    /// Returns whether the number of arguments is valid for this command.
     #[inline]
     pub fn accepts(&self, words: usize) -> bool {
         (self.words_min..=self.words_max).contains(&words)
     }
 
-    /// The row of the command that does the same as this request.
+    /// Returns the Redis command that is equivalent to this request.
     #[inline]
     pub fn entry(&self, args: Args<'_>) -> Entry {
         match self.kind {
-            // The row has the keys that are checked.
+            // MGET's key specification makes the checks cover every key.
             Kind::Keys if args.len() > 2 => row("mget"),
             Kind::Plain if self.name == "stats" => match args.get(1) {
                 b"conns" => row("client|list"),
@@ -137,38 +141,39 @@ impl Verb {
         }
     }
 
-    /// The commands that a meta request needs permission for in addition to [`Self::entry`]; `words` begin with its key.
+    /// Returns the commands that a meta request needs permission for in addition to [`Self::entry`]. `words`
+    /// starts with the key.
     pub fn other_entries(&self, words: Args<'_>) -> impl Iterator<Item = Entry> {
         let needed = self.also_with.iter().filter(move |(letters, _)| has_flag(words.skip(1), letters));
         needed.map(|(_, name)| row(name))
     }
 
-    /// Run a request.
+    /// Runs a request.
     ///
     /// # Errors
-    /// As a command.
+    /// The handler's error reply.
     #[inline]
     pub fn run(&self, call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
         (self.run)(call, words)
     }
 }
 
-/// Whether one of these meta flags begins with one of `letters`.
+/// Returns whether any of the meta flags starts with one of `letters`.
 #[inline]
 fn has_flag(flags: Args<'_>, letters: &[u8]) -> bool {
     flags.iter_from(0).any(|word| word.first().is_some_and(|letter| letters.contains(letter)))
 }
 
-/// A command's row.
+/// Looks up a Redis command by name.
 fn row(name: &str) -> Entry {
     let row = if name.contains('|') { row_named(name.as_bytes()) } else { registry().find(name.as_bytes()) };
     row.expect("the table names commands that there are")
 }
 
-/// Any number of words.
+/// No limit on the number of arguments.
 const ANY: usize = usize::MAX;
 
-/// Frequent ones first.
+/// All text commands. The lookup is linear, so the most frequent come first.
 static VERBS: LazyLock<Vec<Verb>> = LazyLock::new(|| {
     vec![
         Verb::new("get", "get", (2, ANY), fetch::get).args(ANY).kind(Kind::Keys),
@@ -219,22 +224,22 @@ static VERBS: LazyLock<Vec<Verb>> = LazyLock::new(|| {
     ]
 });
 
-/// What a line that begins with this word asks for.
+/// Looks up a text command by name.
 #[inline]
 pub fn find(name: &[u8]) -> Option<&'static Verb> {
     VERBS.iter().find(|verb| verb.name.as_bytes() == name)
 }
 
-/// The key of a request.
+/// Returns the hashed key at argument `index`.
 ///
 /// # Errors
-/// It is too long.
+/// The key is too long.
 #[inline]
 fn checked_key<'a>(call: &Call<'a>, index: usize) -> Result<crate::keyspace::HashedKey<'a>, CommandError> {
     if call.args.get(index).len() > KEY_BYTES_MAX { Err(BAD_FORMAT) } else { Ok(call.key(index)) }
 }
 
-/// Answer with a line.
+/// Writes a reply line followed by CRLF.
 #[inline]
 fn answer(call: &mut Call<'_>, line: &[u8]) -> CommandResult {
     let out = call.reply.text();

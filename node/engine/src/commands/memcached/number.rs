@@ -1,18 +1,19 @@
-//! The numbers by which clients know values (`cas`), and what is replicated of a value beside its bytes.
+//! CAS tokens, and the replication of memcached item metadata.
 //!
-//! A value gets a number when somebody asks for it, and loses it when it becomes another. What Redis has no words for is
-//! replicated as the argument of an ECHO, which does nothing elsewhere.
+//! A value is assigned a token when a client first requests one, and loses it when the value changes. Redis
+//! has no command for this metadata, so it is replicated as the argument of an ECHO, which other servers
+//! treat as a no-op.
 
 use crate::command_table::CommandError;
 use crate::commands::call::Call;
 use crate::keyspace::{HashedKey, Item};
 use crate::memory_limit::is_exceeded;
 
-/// The number of a key's value, which is there. Where memory is full and nothing can be evicted, a value gets none, as that
-/// takes room: 0 is one that no value has.
+/// Returns the CAS token of an existing key, assigning one if necessary. A token takes memory, so if memory
+/// is full and nothing can be evicted, this returns 0, which never matches.
 ///
 /// # Errors
-/// It has none, and this node may not give it one.
+/// The value has no token and this node may not assign one: it is a replica, or its lease has expired.
 pub(super) fn number(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result<u64, CommandError> {
     let item = item_of(call, key).unwrap_or_default();
     if item.cas != 0 {
@@ -35,32 +36,32 @@ pub(super) fn number(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result<u64, Co
     Ok(cas)
 }
 
-/// Give a key's value the number that a client has chosen.
+/// Sets a key's CAS token to a value chosen by the client.
 pub(super) fn renumber(call: &mut Call<'_>, key: &HashedKey<'_>, number: u64) {
     if let Some(item) = item_of(call, key) {
         set_item(call, key, item.with_chosen_number(number));
     }
 }
 
-/// What is kept beside a key's value, as far as it counts; `None`: there is no such key.
+/// Returns a key's item metadata without any invalidated CAS token, or `None` if the key does not exist.
 pub(super) fn item_of(call: &Call<'_>, key: &HashedKey<'_>) -> Option<Item> {
     call.keys.glance(key).map(|entry| call.keys.keyspace.item(&entry))
 }
 
-/// Change what is kept beside a key's value.
+/// Sets and replicates a key's item metadata.
 pub(super) fn set_item(call: &mut Call<'_>, key: &HashedKey<'_>, item: Item) {
     call.keys.database_mut().set_item(key, item);
     replicate_item(call, key, item);
 }
 
-/// Replicate what is kept beside a value that was replicated just now.
+/// Replicates the item metadata of a value that has just been replicated.
 pub(super) fn replicate_item(call: &mut Call<'_>, key: &HashedKey<'_>, item: Item) {
     if call.is_replicated && !item.is_usual() {
         call.replicate(&[b"ECHO", &item.record(key.bytes)]);
     }
 }
 
-/// Do what such an argument says, where commands are run that were replicated.
+/// Applies a metadata record from a replicated ECHO.
 #[cold]
 pub fn apply_record(call: &mut Call<'_>, message: &[u8]) {
     let Some((item, key)) = Item::read_record(message) else {

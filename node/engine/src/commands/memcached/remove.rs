@@ -1,4 +1,4 @@
-//! Removing keys.
+//! `delete` and `flush_all`.
 
 use super::lifetime::{expiry, parse_seconds};
 use super::{answer, checked_key};
@@ -14,7 +14,7 @@ const USAGE: CommandError =
 
 /// delete key [0] [noreply]
 pub(super) fn delete(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    // Some old clients send a time, which can only be 0.
+    // Some old clients send a time argument, which must be 0.
     let (first, second) = (words.get(0), words.get(1));
     match words.len() {
         0 => {}
@@ -28,7 +28,7 @@ pub(super) fn delete(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     answer(call, if is_removed { b"DELETED" } else { b"NOT_FOUND" })
 }
 
-/// Remove a key; false if there is none.
+/// Removes a key. Returns false if it does not exist.
 pub(super) fn remove(call: &mut Call<'_>, key: &HashedKey<'_>) -> bool {
     let is_removed = call.keys.remove(key);
     if is_removed {
@@ -49,11 +49,12 @@ pub(super) fn flush_all(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     answer(call, b"OK")
 }
 
-/// Empty the database now, or at the expiration time `delay`.
+/// Flushes the database now, or at the expiration time `delay`.
 pub(super) fn flush_after(call: &mut Call<'_>, delay: i64) -> CommandResult {
     call.server.stats.memcached.flushes += 1;
     if let NewExpiry::At(end_ms) = expiry(call, delay) {
-        // Memcached's clock has seconds, and what was stored before the last of them goes: a delay of one second is none.
+        // memcached's clock counts seconds, and it flushes items stored before the last second of the delay.
+        // A delay of one second therefore flushes immediately.
         let at_ms = end_ms - 1_000;
         if at_ms > call.now.unix_ms() {
             plan_flush(call, Some(at_ms));
@@ -64,12 +65,13 @@ pub(super) fn flush_after(call: &mut Call<'_>, delay: i64) -> CommandResult {
     flushdb(call)?;
     call.reply.truncate(mark);
     call.replicate(&[b"FLUSHDB"]);
-    // What is stored from now on is to stay.
+    // Cancel any pending flush, so that items stored from now on are kept.
     plan_flush(call, None);
     Ok(())
 }
 
-/// Have the database emptied at a Unix time in milliseconds, or not at all, in the place of an earlier such wish.
+/// Schedules a flush of the database at a Unix time in milliseconds, replacing any pending one. `None`
+/// cancels it.
 fn plan_flush(call: &mut Call<'_>, at_ms: Option<i64>) {
     let db = call.session.db;
     if call.keys.keyspace.flushes.plan(db, at_ms) || at_ms.is_some() {

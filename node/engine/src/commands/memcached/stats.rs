@@ -1,4 +1,4 @@
-//! stats: what the server counts, under memcached's names.
+//! `stats`: the server's statistics under memcached's names.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -18,7 +18,7 @@ use crate::version::MEMCACHED_VERSION;
 /// The size of a page of memcached's slab allocator.
 const PAGE_BYTES: u64 = 1 << 20;
 
-/// stats [what]
+/// stats [group]
 pub(super) fn stats(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     match words.get(0) {
         b"conns" => connections(call),
@@ -44,7 +44,7 @@ pub(super) fn stats(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     answer(call, b"END")
 }
 
-/// Write a group of statistics that both protocols have; false if there is no such group.
+/// Writes a group of statistics that the text and binary protocols share. Returns false for an unknown group.
 pub(super) fn write_group(call: &mut Call<'_>, group: &[u8]) -> bool {
     match group {
         b"" => general(call),
@@ -57,7 +57,7 @@ pub(super) fn write_group(call: &mut Call<'_>, group: &[u8]) -> bool {
     true
 }
 
-/// Reset the counters.
+/// Resets the counters.
 pub(super) fn reset(call: &mut Call<'_>) {
     call.server.stats.reset();
     call.keys.keyspace.stats.reset();
@@ -72,7 +72,7 @@ fn add(reply: &mut Reply, name: &str, value: impl Display) {
     let _ = write!(reply.text(), "STAT {name} {value}\r\n");
 }
 
-/// Counters that are derived from those of the Redis protocol, and appear in several groups.
+/// Counters that are derived from the Redis statistics and appear in several groups.
 struct Totals {
     get_hits: u64,
     sets: u64,
@@ -91,7 +91,7 @@ impl Totals {
     }
 }
 
-/// How often a Redis command has run.
+/// Returns the number of calls of a Redis command.
 fn calls(server: &Server, name: &str) -> u64 {
     server.commands.find(name.as_bytes()).map_or(0, |entry| server.stats.commands[entry.id].calls)
 }
@@ -163,7 +163,7 @@ fn general(call: &mut Call<'_>) {
     numbers.iter().for_each(|(name, value)| add(reply, name, value));
 }
 
-/// The clients of the node, whatever they speak.
+/// Writes `stats conns`, which lists the node's clients of all protocols.
 fn connections(call: &mut Call<'_>) {
     let Call { server, session, reply, now, .. } = call;
     let mut write = |session: &Session, state: &str| {
@@ -205,7 +205,8 @@ fn settings(call: &mut Call<'_>) {
     add(reply, "flush_enabled", "yes");
 }
 
-/// All items are in slab class 1, and in its cold segment. Ages and the work of memcached's LRU threads are reported as 0.
+/// Writes `stats items`. All items are reported in the cold segment of slab class 1. Ages and the counters of
+/// memcached's LRU threads are reported as 0.
 fn items(call: &mut Call<'_>) {
     let Totals { get_hits, out_of_memory, .. } = Totals::of(call);
     let Call { server, keys, reply, .. } = call;
@@ -246,7 +247,8 @@ fn items(call: &mut Call<'_>) {
     fields.iter().for_each(|(name, value)| add(reply, &format!("items:1:{name}"), value));
 }
 
-/// One slab class, whose chunk size is the memory in use divided by the number of items.
+/// Writes `stats slabs`: a single slab class whose chunk size is the used memory divided by the number of
+/// items.
 fn slabs(call: &mut Call<'_>) {
     let Totals { get_hits, sets, .. } = Totals::of(call);
     let Call { server, keys, reply, .. } = call;

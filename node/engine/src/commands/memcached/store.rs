@@ -1,4 +1,4 @@
-//! Values from clients.
+//! Storage commands: `set`, `add`, `replace`, `append`, `prepend` and `cas`.
 
 use super::lifetime::{expiry, parse_seconds};
 use super::number::replicate_item;
@@ -14,31 +14,31 @@ use crate::resp::{self, Args, parse_i64, parse_u64};
 
 pub(super) const TOO_LARGE: CommandError = CommandError::text(resp::TOO_LARGE);
 
-/// When a value is stored, and as what.
+/// The condition under which a value is stored, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     Set,
-    /// If there is none.
+    /// Store only if the key does not exist.
     Add,
-    /// If there is one.
+    /// Store only if the key exists.
     Replace,
-    /// Behind the one that is there.
+    /// Append to the existing value.
     Append,
-    /// In front of it.
+    /// Prepend to the existing value.
     Prepend,
-    /// If the one that is there still has this number.
+    /// Store only if the existing value still has this CAS token.
     Cas(u64),
 }
 
-/// What became of it.
+/// The result of a storage command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stored {
     Yes,
-    /// The condition does not hold.
+    /// The condition was not met.
     No,
-    /// The value has another number.
+    /// The CAS token does not match.
     Changed,
-    /// There is none that could have the number.
+    /// The key of a compare-and-swap does not exist.
     Missing,
 }
 
@@ -67,7 +67,7 @@ pub(super) fn prepend(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     store_line(call, words, Mode::Prepend)
 }
 
-/// cas key flags exptime bytes number [noreply]
+/// cas key flags exptime bytes cas-token [noreply]
 pub(super) fn cas(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     let number = parse_u64(words.get(3)).ok_or(BAD_FORMAT)?;
     store_line(call, words, Mode::Cas(number))
@@ -91,7 +91,7 @@ fn store_line(call: &mut Call<'_>, words: Args<'_>, mode: Mode) -> CommandResult
     )
 }
 
-/// Count what became of a request that names a number.
+/// Updates the CAS statistics if the request was a compare-and-swap.
 pub(super) fn count_cas(call: &mut Call<'_>, mode: Mode, stored: Stored) {
     if let Mode::Cas(_) = mode {
         let stats = &mut call.server.stats.memcached;
@@ -102,10 +102,10 @@ pub(super) fn count_cas(call: &mut Call<'_>, mode: Mode, stored: Stored) {
     }
 }
 
-/// Store the third argument, if `mode` allows it.
+/// Stores argument 2 as the value, if `mode` allows it.
 ///
 /// # Errors
-/// It is too long, or the key has a value that is no string.
+/// The value is too large, or the key holds another type.
 pub(super) fn store(
     call: &mut Call<'_>,
     key: &HashedKey<'_>,
@@ -116,13 +116,14 @@ pub(super) fn store(
     if mode == Mode::Set
         && let Some(entry) = call.keys.glance(key)
     {
-        // It is a miss for clients, who store what they take for missing: a list must not be lost by that.
+        // Clients see a key of another type as a miss and then store a value. That must not overwrite a list,
+        // for example.
         string_value(&entry)?;
     }
     let length_max = call.server.config.item_size_max;
     if call.args.get(2).len() as u64 > length_max {
         if mode == Mode::Set {
-            // It would have been replaced, and is out of date.
+            // The old value would have been replaced, so it is now stale.
             remove(call, key);
         }
         call.server.stats.memcached.too_large += 1;
@@ -146,7 +147,7 @@ pub(super) fn store(
                 return Ok(Stored::No);
             }
             if mode == Mode::Append {
-                // Redis's command does the same, whatever stands beside the value.
+                // Redis's APPEND has the same effect, regardless of the item metadata.
                 call.keys.append(key, more);
                 call.changed(EventClass::STRING, "append", key);
                 call.replicate(&[b"APPEND", key.bytes, more]);
@@ -159,19 +160,19 @@ pub(super) fn store(
         _ => {}
     }
     match expiry {
-        // Nobody can get it.
+        // The value is already expired, so no client could read it.
         NewExpiry::At(deadline_ms) if call.keys.is_over(deadline_ms) => remove_as_expired(call, key),
         _ => put(call, key, (new_value(call.args, 2), call.args.get(2)), expiry, item),
     }
     Ok(Stored::Yes)
 }
 
-/// Store a text.
+/// Stores `text`, encoded as an integer if possible.
 pub(super) fn put_text(call: &mut Call<'_>, key: &HashedKey<'_>, text: &[u8], expiry: NewExpiry, item: Item) {
     put(call, key, (parse_i64(text).map_or(NewValue::Bytes(text), NewValue::Int), text), expiry, item);
 }
 
-/// Store a value, of which the bytes are given as well.
+/// Stores a value. `bytes` is its string form, for replication.
 #[inline]
 fn put(
     call: &mut Call<'_>,
@@ -202,7 +203,7 @@ fn put(
     replicate_item(call, key, item);
 }
 
-/// Give a key another value made from the one that it had, whose lifetime and flags it keeps.
+/// Replaces a value with one derived from it, keeping its expiry and flags.
 pub(super) fn edit(call: &mut Call<'_>, key: &HashedKey<'_>, value: &[u8], flags: u32) {
     let item = Item::with_flags(flags);
     call.keys.set_with_item(key, NewValue::Bytes(value), NewExpiry::Keep, item);

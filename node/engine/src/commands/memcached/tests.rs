@@ -1,4 +1,4 @@
-//! Conversations with a node, as a client of memcached has them.
+//! Tests of the memcached text and meta protocols against a node.
 
 use crate::config::Consistency;
 use crate::dispatch::replay;
@@ -6,7 +6,7 @@ use crate::keyspace::ExpiryMode;
 use crate::resp::{Parser, Progress, Reply, RequestLimits};
 use crate::testing::{Host, Node, START_MS, replicated_by};
 
-/// Say what stands left of each arrow, and compare the answer.
+/// Sends each request and compares the response with the expected one.
 fn expect(host: &mut Host, wire: &mut crate::testing::Wire, conversation: &[(&str, &str)]) {
     for (sent, answer) in conversation {
         assert_eq!(host.run(wire, sent), answer.replace('\n', "\r\n"), "{sent}");
@@ -132,7 +132,7 @@ fn both_protocols_see_the_same_keys() {
         &[
             ("get n", "VALUE n 0 2\n41\nEND\n"),
             ("incr n 1", "42\n"),
-            // Who asks for several keys gets the others.
+            // A multi-get skips the key of another type and returns the rest.
             ("get n l n", "VALUE n 0 2\n42\nVALUE n 0 2\n42\nEND\n"),
             ("get l\ngets l\ngat 1 l n\nmg l v\nmg l N9 T9 v", "END\nEND\nVALUE n 0 2\n42\nEND\nEN\nEN\n"),
             ("touch l 1", "CLIENT_ERROR Operation against a key holding the wrong kind of value\n"),
@@ -144,7 +144,7 @@ fn both_protocols_see_the_same_keys() {
         host.run(&mut redis, "GET n\nAPPEND f y\nINCR n\nSET g 1\nLLEN l"),
         "$2\r\n42\r\n:2\r\n:43\r\n+OK\r\n:1\r\n"
     );
-    // What a client of Redis edits keeps its flags; what it stores has none.
+    // A Redis command that modifies a value keeps its flags. SET clears them.
     expect(&mut host, &mut wire, &[("get f", "VALUE f 5 2\nxy\nEND\n")]);
     host.run(&mut redis, "SET f z");
     expect(
@@ -239,7 +239,7 @@ fn a_value_that_is_too_long_takes_the_old_one_with_it_and_nothing_else() {
     host.run(&mut redis, "SET a 1\nSET b 1\nSET c 1\nRPUSH l x y");
     let length = (1 << 20) + 1;
     let value = "x".repeat(length);
-    // It is longer than what is kept of a request while it arrives.
+    // The value is larger than what the parser buffers for an incoming request.
     for line in
         ["set a 0 0 N", "ms b N", "ms Yg== N b", "add c 0 0 N", "set l 0 0 N", "ms l N", "ms bA== N b"]
     {
@@ -292,7 +292,7 @@ fn tools_are_told_of_all_strings() {
         &mut host,
         &mut wire,
         &[
-            // What can't stand in a line comes in base64, or not at all.
+            // Keys that are unsafe in the text protocol are base64-encoded or omitted.
             ("lru_crawler mgdump all", "mg YSBi b\nEN\n"),
             ("stats cachedump 1 0", "END\n"),
             ("flush_all\nset a:1 0 0 2\nab", "OK\nSTORED\n"),
@@ -446,7 +446,7 @@ fn one_client_is_told_to_make_a_value_that_is_missing_or_out_of_date() {
         &[
             ("md k I", "HD\n"),
             (&format!("ms k 1 C{number}\nd"), "EX\n"),
-            // What was made of old data may be used, and is out of date at once.
+            // With `I`, a write with an outdated CAS token is stored, but as stale.
             (&format!("ms k 1 C{number} I\nd"), "HD\n"),
             ("mg k v", "VA 1 X W\nd\n"),
         ],

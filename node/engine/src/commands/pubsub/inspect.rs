@@ -1,4 +1,4 @@
-//! PUBSUB: which channels have how many subscribers.
+//! PUBSUB: lists active channels and counts their subscribers.
 
 use super::{FLAGS, row};
 use crate::clients::Topic;
@@ -64,7 +64,6 @@ fn numpat(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::container(
     "pubsub",
     Group::PubSub,

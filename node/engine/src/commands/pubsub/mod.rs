@@ -1,4 +1,4 @@
-//! Pub/sub: messages to the subscribers of a channel, a pattern or a shard channel.
+//! Pub/sub commands for channels, patterns and shard channels.
 
 mod inspect;
 mod publish;
@@ -16,5 +16,4 @@ const fn row(name: &'static str, arity: i32, handler: Handler, flags: Flags) -> 
     Command::new(name, arity, Group::PubSub, handler).flags(flags)
 }
 
-/// The tables of this folder.
 pub(super) const TABLES: &[&[Command]] = &[inspect::TABLE, publish::TABLE, subscribe::TABLE];

@@ -26,10 +26,9 @@ fn spublish(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Replicas are sent the message too.
+/// Messages are also replicated.
 const PUBLISH: Flags = FLAGS.union(Flags::FAST).union(Flags::MAY_REPLICATE);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     row("publish", 3, publish, PUBLISH)
         .usage("channel message")

@@ -1,4 +1,4 @@
-//! SUBSCRIBE, UNSUBSCRIBE and their forms for patterns and shard channels.
+//! SUBSCRIBE, UNSUBSCRIBE and their variants for patterns and shard channels.
 
 use super::{FLAGS, row};
 use crate::clients::{SessionFlags, Topic};
@@ -75,7 +75,7 @@ fn unsubscribe_from(call: &mut Call<'_>, topic: Topic) {
     }
 }
 
-/// Confirm to the client what it is subscribed to now, even if it wants no replies.
+/// Sends the confirmation of a subscribe or unsubscribe, even under CLIENT REPLY OFF or SKIP.
 fn confirm(call: &mut Call<'_>, word: &str, topic: Topic, name: Option<&[u8]>) {
     let subscriptions = call.session.subscriptions.as_ref();
     let count = subscriptions.map_or(0, |subscriptions| subscriptions.confirmed_count(topic));
@@ -90,7 +90,6 @@ fn confirm(call: &mut Call<'_>, word: &str, topic: Topic, name: Option<&[u8]>) {
 const SUBSCRIBING: Flags = FLAGS.union(Flags::NOSCRIPT);
 const SHARD_CHANNELS: &[KeySpec] = &[KeySpec::range(1, -1, 1, KeyFlags::NOT_KEY)];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     row("subscribe", -2, subscribe, SUBSCRIBING)
         .usage("channel [channel ...]")

@@ -73,7 +73,7 @@ fn a_client_gets_its_own_messages_behind_its_replies() {
     assert_eq!(host.run(&mut wire, "PUBLISH a x\nPING"), format!(":1\r\n{message}+PONG\r\n"));
     let said = host.run(&mut wire, "MULTI\nPUBLISH a x\nPING\nEXEC\nPING");
     assert_eq!(said, format!("+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:1\r\n+PONG\r\n{message}+PONG\r\n"));
-    // What it did not ask for reaches it also when it wants no replies.
+    // Push messages are delivered even when replies are turned off.
     let said = host.run(&mut wire, "CLIENT REPLY OFF\nPUBLISH a x\nSUBSCRIBE b\nPING\nCLIENT REPLY ON");
     assert_eq!(said, format!("{message}>3\r\n$9\r\nsubscribe\r\n$1\r\nb\r\n:2\r\n+OK\r\n"));
     let said = host.run(&mut wire, "CLIENT REPLY SKIP\nPUBLISH a x\nCLIENT REPLY SKIP\nUNSUBSCRIBE b\nPING");
@@ -112,7 +112,7 @@ fn a_subscriber_that_does_not_read_is_dropped() {
         host.run(&mut publisher, &message);
         sent += 1;
     }
-    // Its socket holds some, the limit is a megabyte.
+    // The limit is 1 MiB, and the socket buffers hold some more.
     assert!((17..100).contains(&sent), "{sent} messages");
     assert_eq!(host.core.server.stats.output_buffer_limit_disconnections, 1);
     assert!(deaf.received().ends_with("<closed>"));

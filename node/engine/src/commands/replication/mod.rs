@@ -1,4 +1,4 @@
-//! Commands between primaries and replicas, and about them.
+//! Replication commands: PSYNC, SYNC, REPLCONF, ROLE, WAIT and WAITAOF.
 
 mod psync;
 mod replconf;
@@ -8,7 +8,6 @@ mod wait;
 use crate::command_table::{Category, Flags, Group};
 use crate::commands::Command;
 
-/// The tables of this folder.
 pub(super) const TABLES: &[&[Command]] = &[TABLE];
 
 const TABLE: &[Command] = &[

@@ -1,4 +1,4 @@
-//! PSYNC and SYNC: a client becomes a replica.
+//! PSYNC and SYNC, which turn a client connection into a replica link.
 
 use crate::clients::{ReplicaState, SessionFlags};
 use crate::command_table::CommandError;
@@ -28,7 +28,7 @@ pub(super) fn psync(call: &mut Call<'_>) -> CommandResult {
         call.server.replication.add_replica(call.session, ReplicaState::Online, position, now_us);
         return Ok(());
     }
-    // A replica that has no history yet has not been refused anything.
+    // `PSYNC ?` asks for a full resync, so it does not count as a refused partial resync.
     call.server.replication.partial_syncs_refused += u64::from(id != b"?");
     begin_full(call);
     Ok(())
@@ -40,14 +40,14 @@ pub(super) fn sync(call: &mut Call<'_>) -> CommandResult {
         return Ok(());
     }
     check(call)?;
-    // What came before PSYNC does not say how far it is, nor what its histories are called.
+    // SYNC predates PSYNC: such a replica neither reports its offset nor uses replication ids.
     let link = call.session.replica.get_or_insert_default();
     link.uses_psync = false;
     begin_full(call);
     Ok(())
 }
 
-/// The primary wants to follow this node from now on (FAILOVER).
+/// Handles PSYNC FAILOVER: promotes this node, because its primary is becoming its replica.
 fn take_over(call: &mut Call<'_>) -> CommandResult {
     if call.server.is_member {
         return Err(CommandError::text("ERR PSYNC FAILOVER not allowed in cluster mode."));
@@ -74,8 +74,8 @@ fn check(call: &Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Where in the log the stream goes on for someone who has followed history `id` and asks for the bytes from `next` on,
-/// the first byte being 1; `None`: it does not.
+/// Returns the log offset for a partial resync of a replica that has replication id `id` and requests the
+/// stream from byte `next` (1-based). Returns `None` if a full resync is needed.
 fn position_of(call: &Call<'_>, id: &[u8], next: i64) -> Option<u64> {
     let next = u64::try_from(next).ok().filter(|next| *next > 0)?;
     let server = &call.server;
@@ -93,7 +93,8 @@ fn begin_full(call: &mut Call<'_>) {
     put_off(call);
 }
 
-/// Let a replica wait that has just had all data and not got through it, so that it doesn't keep this node busy.
+/// Backs off the full sync of a replica whose recent full syncs failed, so that it does not keep this node
+/// busy.
 fn put_off(call: &mut Call<'_>) {
     let now_us = call.now.monotonic_us;
     let Some(link) = &mut call.session.replica else { return };

@@ -1,4 +1,4 @@
-//! REPLCONF: what the two sides of a replication link announce to each other.
+//! REPLCONF: the handshake options and acknowledgements of a replication link.
 
 use crate::clients::{ReplicaLink, ReplicaState, SessionFlags};
 use crate::command_table::CommandError;
@@ -37,14 +37,15 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
                 answer = Some(format!("OK {}", call.server.replication.history.begin()));
             }
             b"version" => introduce(call).is_valkey = true,
-            // Other abilities are not made use of; the node's id neither.
+            // Other capabilities and the node id are ignored.
             b"capa" | b"set-cluster-node-id" => {}
             b"rdb-only" => {
                 let only = call.integer(index + 1)? != 0;
                 introduce(call).image_only = only;
             }
             b"rdb-filter-only" => {
-                // What is to be in the image, perhaps nothing; keys are no word for it.
+                // The value lists what the snapshot should include and may be empty. There is no filter name
+                // for keys, so they are always omitted.
                 let words = || value.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
                 if let Some(word) = words().find(|word| !word.eq_ignore_ascii_case(b"functions")) {
                     return Err(CommandError::quoting("ERR Unsupported rdb-filter-only option: ", word, ""));
@@ -59,14 +60,15 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
         }
     }
     match answer {
-        // Who asks is told whose data it is going to get, and which.
+        // The reply to a `pycluster-*` option identifies the primary and the data that the replica will
+        // receive.
         Some(answer) => call.reply.simple(&answer),
         None => call.reply.ok(),
     }
     Ok(())
 }
 
-/// A replica's announced address, which appears in INFO, ROLE and the log.
+/// Validates a replica's announced address, which appears in INFO, ROLE and the log.
 fn host_name(value: &[u8]) -> Result<String, CommandError> {
     const BYTES_MAX: usize = 255;
     if value.len() > BYTES_MAX {
@@ -86,14 +88,14 @@ fn introduce<'c>(call: &'c mut Call<'_>) -> &'c mut ReplicaLink {
     call.session.replica.get_or_insert_default()
 }
 
-/// A replica says how far it is. Nobody answers.
+/// Handles REPLCONF ACK, with which a replica reports its offset. There is no reply.
 fn acknowledge(call: &mut Call<'_>) -> CommandResult {
     let number = |index: usize| parse_i64(call.args.get(index)).and_then(|offset| u64::try_from(offset).ok());
     let acknowledged = number(2);
     let synced = call.is_word(3, "FACK").then(|| number(4)).flatten();
     let is_replica = call.session.flags.contains(SessionFlags::REPLICA);
     let Some(link) = call.session.replica.as_mut().filter(|_| is_replica) else { return Ok(()) };
-    // More than there is can't have come from us: it would confirm what has not happened yet.
+    // Clamp to the end of the log: a larger offset would acknowledge writes that have not happened yet.
     let end = call.server.stream.log.end();
     link.acknowledged = link.acknowledged.max(acknowledged.unwrap_or(0).min(end));
     link.synced = link.synced.max(synced.unwrap_or(0).min(end));
@@ -115,7 +117,8 @@ fn acknowledge(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The primary asks for this node's offset: it is answered when what came with the question has been run.
+/// Handles REPLCONF GETACK from the primary. The ACK is sent after the commands received with it have been
+/// executed.
 fn is_asked(call: &mut Call<'_>) -> CommandResult {
     if call.session.flags.contains(SessionFlags::PRIMARY)
         && let Some(upstream) = &mut call.server.replication.upstream

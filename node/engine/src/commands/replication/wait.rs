@@ -1,4 +1,4 @@
-//! WAIT and WAITAOF: a client learns how many replicas have its writes, and on how many disks they last.
+//! WAIT and WAITAOF: wait until a client's writes are replicated or fsynced.
 
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
@@ -49,7 +49,7 @@ pub(super) fn waitaof(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// When a wait is over whatever comes: argument `index` is milliseconds from now, 0 for never.
+/// Parses argument `index` as a timeout in milliseconds and returns the deadline. 0 means no timeout.
 fn deadline(call: &Call<'_>, index: usize) -> Result<Option<u64>, CommandError> {
     let timeout_ms = parse_i64(call.args.get(index))
         .ok_or(CommandError::text("ERR timeout is not an integer or out of range"))?;

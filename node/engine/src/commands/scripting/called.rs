@@ -1,4 +1,4 @@
-//! The commands that a script has run.
+//! Checks and executes the commands that a script calls.
 
 use crate::access::Origin;
 use crate::acl::Request;
@@ -13,7 +13,7 @@ use crate::scripts::{Question, RunningScript, ScriptRules};
 use crate::server::clients::Asked;
 use crate::slot::SlotIndex;
 
-/// Run the command that the script wants, and give it the reply.
+/// Runs the command that the script has called, and passes the reply back to the script.
 pub fn run(call: &mut Call<'_>, nested: &mut Nested, running: &mut RunningScript) {
     let RunningScript { machine, session, rules, question, .. } = running;
     let is_replicated = machine.is_replicated();
@@ -55,12 +55,12 @@ pub fn run(call: &mut Call<'_>, nested: &mut Nested, running: &mut RunningScript
     }
 }
 
-/// Have large values that the command may change written to the image that is on its way, and what it uses sent to the node
-/// that is to have the slot.
+/// Before a script's write, writes any large values that it may change to the snapshot in progress, and sends
+/// its keys to the target of a slot migration.
 #[cold]
 fn write_out(call: &mut Call<'_>, db: usize, entry: Entry, args: Args<'_>) {
     let (keyspace, server) = (&mut *call.keys.keyspace, &mut *call.server);
-    // A command whose keys can't be found changes nothing.
+    // A command whose keys cannot be determined changes nothing.
     let _ = for_each_key(entry.spec, args, |_, index| {
         let key = keyspace.hash_key(args.get(index));
         keyspace.write_out(db, &key);
@@ -68,7 +68,7 @@ fn write_out(call: &mut Call<'_>, db: usize, entry: Entry, args: Args<'_>) {
     });
 }
 
-/// Whether the client's user may run the command that the script asks about.
+/// Handles `server.acl_check_cmd()`: reports whether the client's user may run a command.
 pub fn check(call: &Call<'_>, running: &mut RunningScript) {
     let RunningScript { machine, session, .. } = running;
     let (words, mut reply) = machine.request();
@@ -87,7 +87,8 @@ pub fn check(call: &Call<'_>, running: &mut RunningScript) {
     }
 }
 
-/// A command that Python answers has begun, or one whose answer takes time, for which a script can't wait.
+/// Handles a called command that has started to wait. A script can wait for a control request to Python, but
+/// not for anything slower.
 #[cold]
 fn ask(call: &mut Call<'_>, session: &mut Session) -> Question {
     let Waiting::Control(id) = std::mem::take(&mut session.waiting) else { return Question::None };
@@ -99,17 +100,17 @@ fn ask(call: &mut Call<'_>, session: &mut Session) -> Question {
     Question::Asked(id)
 }
 
-/// How the answer begins when the client's user may not do what the script wants.
+/// The prefix of the error for a command that the client's user may not run.
 const DENIED: &[u8] = b"ERR ACL failure in script: ";
 
-/// Find the command that the script wants.
+/// Looks up the command that the script has called.
 fn find(call: &Call<'_>, session: &Session, args: Args<'_>) -> Result<Entry, CommandError> {
     let found = call.server.command(session, args.get(0));
     let first = found.ok_or(CommandError::text("ERR Unknown command called from script"))?;
     with_subcommand(first, args).ok_or_else(|| CommandError::unknown_subcommand(first.spec.name, args.get(1)))
 }
 
-/// See that the script may run a command; returns the slot of its keys.
+/// Checks that the script may run a command, and returns the slot of its keys.
 fn allowed(
     call: &mut Call<'_>,
     session: &Session,
@@ -150,13 +151,13 @@ fn allowed(
         && call.server.pauses.are_slots_paused()
         && call.server.is_paused_for(flags, slot)
     {
-        // It has not said that it would, so nobody has kept it waiting.
+        // The script did not declare this slot, so it was not paused before it started.
         return Err(CommandError::text("TRYAGAIN A key of the script is on its way to another node"));
     }
     Ok(slot)
 }
 
-/// In a cluster, the slot of a command's keys, which this node has to serve.
+/// Returns the slot of a command's keys in cluster mode. This node must serve the slot.
 fn slot_of(
     call: &Call<'_>,
     rules: &ScriptRules,

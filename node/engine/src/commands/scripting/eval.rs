@@ -1,4 +1,4 @@
-//! EVAL and its kin: running scripts.
+//! EVAL, EVALSHA and their read-only variants.
 
 use super::fcall::{FLAGS, READ, WRITTEN};
 use super::run::{NO_SCRIPT, Source, go_on, keys_count, run};
@@ -45,7 +45,7 @@ fn evalsha_ro(call: &mut Call<'_>) -> CommandResult {
     evaluate_known(call, true)
 }
 
-/// The name of a script as a client writes it, in small digits.
+/// Converts a client's SHA-1 argument to lower case. Returns `None` if its length is wrong.
 pub fn sha(name: &[u8]) -> Option<Sha> {
     let mut sha = Sha::try_from(name).ok()?;
     sha.make_ascii_lowercase();
@@ -59,7 +59,6 @@ const fn row(name: &'static str, handler: Handler) -> Command {
     Command::new(name, -3, Group::Scripting, handler).flags(FLAGS).keys(WRITTEN)
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     row("eval", eval).usage(SCRIPT).about("2.6.0", "Run a script."),
     row("evalsha", evalsha).usage(NAME).about("2.6.0", "Run a script that is kept."),

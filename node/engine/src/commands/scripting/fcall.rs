@@ -1,4 +1,4 @@
-//! FCALL: functions of libraries.
+//! FCALL and FCALL_RO, which call library functions.
 
 use super::run::{Source, go_on, keys_count, run};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
@@ -37,7 +37,6 @@ pub(super) const WRITTEN: &[KeySpec] = &[KeySpec::counted(2, 1, CHANGED)
 pub(super) const READ: &[KeySpec] = &[KeySpec::counted(2, 1, KeyFlags::RO.union(KeyFlags::ACCESS))
     .notes("What a function does with its keys is not known: RO and ACCESS are the most it can")];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("fcall", -3, Group::Scripting, fcall)
         .flags(FLAGS)

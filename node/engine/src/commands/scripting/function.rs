@@ -1,4 +1,4 @@
-//! FUNCTION: libraries of functions.
+//! FUNCTION: manages function libraries.
 
 use super::{ALL_SHARDS, ONE_OF_ALL, WHILE_BUSY, is_flush_mode, row};
 use crate::command_table::{CommandError, Flags, Group};
@@ -70,9 +70,10 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Run libraries that a client brings, so that it hears what is wrong with them; `all` are those that there will be then.
+/// Loads a client's new libraries, so that any errors are reported to it. `all` is the resulting set of
+/// libraries.
 fn run_libraries(call: &mut Call<'_>, new: &[Library], all: &Libraries) -> CommandResult {
-    // Those of a primary's stream and of a file have been run where they come from.
+    // Libraries from the replication stream or a file were already validated at their source.
     if !call.keys.go_by_clock() {
         return Ok(());
     }
@@ -219,7 +220,6 @@ fn stats(call: &mut Call<'_>) -> CommandResult {
 
 const CHANGES: Flags = Flags::WRITE.union(Flags::NOSCRIPT);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::container(
     "function",
     Group::Scripting,

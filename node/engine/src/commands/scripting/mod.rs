@@ -1,4 +1,4 @@
-//! Scripts and functions of libraries: running them, and keeping them.
+//! Commands that run and manage Lua scripts and function libraries.
 
 mod called;
 mod eval;
@@ -12,7 +12,7 @@ mod tests;
 use crate::command_table::{Flags, Group};
 use crate::commands::{Command, Handler};
 
-/// True for the words that FLUSH takes: all is flushed at once either way.
+/// Returns whether the argument is SYNC or ASYNC. The flush is immediate in both modes.
 fn is_flush_mode(word: &[u8]) -> bool {
     word.eq_ignore_ascii_case(b"sync") || word.eq_ignore_ascii_case(b"async")
 }
@@ -25,5 +25,4 @@ const fn row(name: &'static str, arity: i32, flags: Flags, handler: Handler) -> 
     Command::new(name, arity, Group::Scripting, handler).flags(flags)
 }
 
-/// The tables of this folder.
 pub(super) const TABLES: &[&[Command]] = &[eval::TABLE, fcall::TABLE, function::TABLE, script::TABLE];

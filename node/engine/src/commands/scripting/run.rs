@@ -1,4 +1,4 @@
-//! Running a script: its commands one by one, as a client's, and its reply.
+//! Runs a script or function: executes the commands that it calls and writes its reply.
 
 use super::called;
 use crate::clients::{Session, SessionFlags, Waiting};
@@ -11,10 +11,10 @@ use crate::memory_limit::is_exceeded;
 use crate::resp::parse_i64;
 use crate::scripts::{Question, RunningScript, ScriptFlags, ScriptRules, Sha};
 
-/// How long a script that has kept others waiting runs at once, while they are served in between.
+/// The time slice of a busy script. Other clients are served between slices.
 const SLICE_US: f64 = 2_000.0;
 
-/// Go on with the client's script, if it was left.
+/// Resumes the client's script if it is suspended.
 pub fn go_on(call: &mut Call<'_>) -> Option<CommandResult> {
     let mut running = call.server.scripts.running.take()?;
     if std::mem::take(&mut running.holds_stream) {
@@ -29,23 +29,23 @@ pub fn go_on(call: &mut Call<'_>) -> Option<CommandResult> {
     Some(advance(call, *running))
 }
 
-/// How long a script may keep others waiting.
+/// Returns how long a script may block other clients (`busy-reply-threshold`).
 fn busy_after_us(call: &Call<'_>) -> f64 {
     call.server.config.busy_reply_threshold as f64 * 1_000.0
 }
 
-/// What is run.
+/// The script or function to run.
 #[derive(Clone, Copy, Debug)]
 pub enum Source<'a> {
     Script(&'a Sha),
-    /// A function of a library, which is there.
+    /// The name of an existing library function.
     Function(&'a [u8]),
 }
 
-/// Run a script or function, with the keys and arguments of the command: `name numkeys [key ...] [arg ...]`.
+/// Runs a script or function with the command's keys and arguments: `name numkeys [key ...] [arg ...]`.
 ///
 /// # Errors
-/// It can't be run, or has failed.
+/// The script cannot be run, or has failed.
 pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, reads_only: bool) -> CommandResult {
     let keys = call.args.skip(3).first(keys_count);
     let arguments = call.args.skip(3 + keys_count);
@@ -100,16 +100,16 @@ pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, reads_onl
     advance(call, running)
 }
 
-/// Keep a machine for the next script, or the next function.
+/// Stores the interpreter for reuse by the next script or function.
 fn give_back(call: &mut Call<'_>, machine: Box<Machine>, of_libraries: bool) {
     let server = &mut *call.server;
     *(if of_libraries { &mut server.functions.machine } else { &mut server.scripts.machine }) = Some(machine);
 }
 
-/// `numkeys`, which is at most the number of arguments behind it.
+/// Parses `numkeys`, which must not exceed the number of arguments after it.
 ///
 /// # Errors
-/// `no_number`, or what else is wrong with it.
+/// `no_number` if it is not an integer; Redis's errors if it is negative or too large.
 pub fn keys_count(call: &Call<'_>, no_number: CommandError) -> Result<usize, CommandError> {
     let count = parse_i64(call.args.get(2)).ok_or(no_number)?;
     if count > call.args.len() as i64 - 3 {
@@ -118,9 +118,9 @@ pub fn keys_count(call: &Call<'_>, no_number: CommandError) -> Result<usize, Com
     usize::try_from(count).map_err(|_| CommandError::text("ERR Number of keys can't be negative"))
 }
 
-/// The session of a script's commands.
+/// Returns the session in which a script's commands run.
 fn session(call: &mut Call<'_>) -> Box<Session> {
-    /// What of the client's state counts for the commands of its scripts.
+    /// The session flags that a script's commands inherit from the client.
     const INHERITED: SessionFlags =
         SessionFlags::NO_TOUCH.union(SessionFlags::IMPORT_SOURCE).union(SessionFlags::PRIMARY);
     let client = &*call.session;
@@ -136,7 +136,7 @@ fn session(call: &mut Call<'_>) -> Box<Session> {
     session
 }
 
-/// Run the script until it is over, Python has to answer it, or others have to be served.
+/// Runs the script until it finishes, waits for Python, or has used up its time slice.
 fn advance(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     call.replicate_nothing();
     let mut nested = Nested::begin(call);
@@ -158,7 +158,7 @@ fn advance(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     if is_over { finish(call, running) } else { leave(call, running) }
 }
 
-/// Let others be served before the script goes on, or have it wait for its answer.
+/// Suspends the script so that other clients are served, or until Python has replied.
 #[cold]
 fn leave(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     if running.question == Question::None && !std::mem::replace(&mut running.was_left, true) {
@@ -171,7 +171,7 @@ fn leave(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     if running.command.is_empty() {
         running.command = call.args.to_vec();
     }
-    // What it has changed is replicated when it is over, as one transaction.
+    // The script's writes are replicated as one transaction when it finishes.
     if call.is_replicated {
         call.server.stream.begin();
         running.holds_stream = true;
@@ -181,7 +181,7 @@ fn leave(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     Ok(())
 }
 
-/// Answer with what the script has returned.
+/// Replies with the script's return value.
 fn finish(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     let result = running.machine.finish(call.reply);
     call.session.reveals = call.session.reveals.max(std::mem::take(&mut running.session.reveals));
@@ -198,13 +198,13 @@ fn finish(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     }
 }
 
-/// What EVALSHA says of a script that it does not know.
+/// The error of EVALSHA for a script that is not cached.
 pub const NO_SCRIPT: CommandError = CommandError::text("NOSCRIPT No matching script.");
 
-/// What a script may do that says this about itself.
+/// Derives the restrictions of a script from its declared flags.
 ///
 /// # Errors
-/// It may not run here, or not now.
+/// The flags do not allow the script to run with this command or on this node.
 fn rules(call: &Call<'_>, flags: ScriptFlags, reads_only: bool) -> Result<ScriptRules, CommandError> {
     let is_silent = flags.contains(ScriptFlags::SILENT);
     if !is_silent && !flags.contains(ScriptFlags::NO_WRITES) && reads_only {
@@ -217,7 +217,7 @@ fn rules(call: &Call<'_>, flags: ScriptFlags, reads_only: bool) -> Result<Script
         reads_only: reads_only || flags.contains(ScriptFlags::NO_WRITES),
         allows_oom: flags.contains(ScriptFlags::ALLOW_OOM),
         only_slot: call.slot.filter(|_| !is_silent && !flags.contains(ScriptFlags::ALLOW_CROSS_SLOT_KEYS)),
-        // Room for it was made, as far as there was something to evict.
+        // Eviction has already freed as much memory as it could.
         is_full: call.server.pressure.has_no_candidate && is_exceeded(call.keys.keyspace, call.server),
         has_written: false,
     })

@@ -1,4 +1,4 @@
-//! SCRIPT: scripts that are kept under their SHA-1.
+//! SCRIPT: manages the script cache, which is keyed by SHA-1.
 
 use super::eval::sha;
 use super::run::NO_SCRIPT;
@@ -53,7 +53,6 @@ fn show(call: &mut Call<'_>) -> CommandResult {
 
 const EVEN_STALE: Flags = Flags::NOSCRIPT.union(Flags::STALE);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::container(
     "script",
     Group::Scripting,

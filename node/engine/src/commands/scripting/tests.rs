@@ -1,4 +1,4 @@
-//! Scripts that run for long, that write, and what is replicated of them.
+//! Tests of long-running scripts, scripts that write, and script replication.
 
 use crate::clients::{SessionFlags, WritePause};
 use crate::testing::{Host, Node, Wire, replicated_by};
@@ -7,7 +7,7 @@ const BUSY: &str =
     "-BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.\r\n";
 const ENDLESS: &str = "EVAL \"while true do end\" 0";
 
-/// A node where others are served as soon as a script is looked at, and two clients of it.
+/// Returns a node with a `busy-reply-threshold` of 0, and two clients of it.
 fn impatient() -> (Host, Wire, Wire) {
     let mut host = Host::alone();
     host.core.server.config.busy_reply_threshold = 0;
@@ -15,7 +15,7 @@ fn impatient() -> (Host, Wire, Wire) {
     (host, first, second)
 }
 
-/// Send a client's commands, and serve one portion.
+/// Sends a client's commands and runs one step of the event loop.
 fn step(host: &mut Host, wire: &mut Wire, lines: &str) -> String {
     wire.send(lines);
     host.step();
@@ -152,7 +152,7 @@ fn on_a_replica_scripts_only_read() {
 fn in_a_cluster_scripts_use_the_keys_that_the_node_owns() {
     let mut host = Host::member(8_192);
     let mut wire = host.connect();
-    // `b` is in slot 3300, `a` in 15495, which is another node's.
+    // `b` is in slot 3300. `a` is in slot 15495, which another node owns.
     let script = |key: &str| format!("EVAL \"return redis.call('SET', '{key}', 1)\" 0");
     assert_eq!(host.run(&mut wire, &script("b")), "+OK\r\n");
     let refused = "-ERR Attempted to access a non local key in a cluster node script: on @user_script:1.\r\n";

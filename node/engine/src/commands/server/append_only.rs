@@ -22,7 +22,6 @@ fn bgrewriteaof(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("bgrewriteaof", 1, Group::Server, bgrewriteaof)
     .flags(Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::NO_ASYNC_LOADING))
     .with_categories(Category::ADMIN.union(Category::DANGEROUS))

@@ -1,4 +1,4 @@
-//! SLOWLOG and COMMANDLOG: commands that took long, or whose requests or replies were large.
+//! SLOWLOG and COMMANDLOG: logs of slow commands, large requests and large replies.
 
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::Command;
@@ -7,7 +7,7 @@ use crate::commands::{Handler, help};
 use crate::observe::LogKind;
 use crate::resp::parse_i64;
 
-/// Entries that SLOWLOG GET shows by default.
+/// The number of entries that SLOWLOG GET returns by default.
 const COUNT_DEFAULT: usize = 10;
 
 /// SLOWLOG GET [count]
@@ -35,7 +35,7 @@ fn slowlog_reset(call: &mut Call<'_>) -> CommandResult {
 
 /// COMMANDLOG GET count <SLOW | LARGE-REQUEST | LARGE-REPLY>
 fn get(call: &mut Call<'_>) -> CommandResult {
-    // Redis looks at the count first.
+    // Redis validates the count first.
     let count = count(call, 2)?;
     let kind = kind(call, 3)?;
     show(call, kind, count);
@@ -56,7 +56,7 @@ fn reset(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Argument `index` as a number of entries; -1 means all.
+/// Parses argument `index` as a number of entries. -1 means all.
 fn count(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
     match parse_i64(call.args.get(index)) {
         Some(-1) => Ok(usize::MAX),
@@ -106,7 +106,6 @@ const GET_TIPS: &[&str] = &["request_policy:all_nodes", "nondeterministic_output
 const LEN_TIPS: &[&str] = &["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"];
 const RESET_TIPS: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::container(
         "slowlog",

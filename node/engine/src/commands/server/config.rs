@@ -1,4 +1,4 @@
-//! CONFIG: settings while the node serves.
+//! CONFIG: reads and changes settings at run time.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::descriptors::make_room_for;
 
 /// CONFIG GET pattern [pattern ...]
 fn get(call: &mut Call<'_>) -> CommandResult {
-    // A name that is no pattern is shown as it was given, in upper or lower case.
+    // An exact name is returned in the letter case that the client used.
     let mut found: BTreeMap<&'static str, (&[u8], Vec<u8>)> = BTreeMap::new();
     for pattern in call.args.iter_from(2) {
         for (name, value) in call.server.config.matching(pattern) {
@@ -39,7 +39,7 @@ fn set(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Change settings at a client's request. At a plain port, the change is replicated.
+/// Changes settings at a client's request. A change made through a plain port is replicated.
 pub(in crate::commands) fn change_for_client(
     call: &mut Call<'_>,
     pairs: Vec<(&[u8], &[u8])>,
@@ -50,7 +50,7 @@ pub(in crate::commands) fn change_for_client(
     Ok(())
 }
 
-/// Change settings and put them into effect, all or none.
+/// Changes settings and applies them, all or nothing.
 pub(super) fn change(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> CommandResult {
     let refused = |error: ConfigError| CommandError::new([b"ERR ".as_slice(), &error.message()].concat());
     let before = call.server.config.clone();
@@ -64,7 +64,7 @@ pub(super) fn change(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> Command
     Ok(())
 }
 
-/// Raise the limit on descriptors with `maxclients`; an error if the system does not allow it.
+/// Raises the file descriptor limit to fit `maxclients`. Fails if the operating system does not allow it.
 fn check_room(config: &Config, maxclients_before: i64) -> Result<(), ConfigError> {
     let wanted = config.maxclients as u64;
     if config.maxclients <= maxclients_before {
@@ -91,7 +91,6 @@ fn resetstat(call: &mut Call<'_>) -> CommandResult {
 const ADMIN: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::LOADING).union(Flags::STALE);
 const ALL_NODES: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::container(
     "config",
     Group::Server,

@@ -1,4 +1,4 @@
-//! Databases as wholes.
+//! Commands on entire databases: SWAPDB, FLUSHDB and FLUSHALL.
 
 use crate::changes::Change;
 use crate::command_table::{Category, CommandError, Flags, Group};
@@ -10,10 +10,10 @@ use crate::resp::parse_i64;
 use crate::server::Server;
 use crate::server::images::cancel;
 
-/// Argument `index` as the number of a database.
+/// Parses argument `index` as a database index.
 ///
 /// # Errors
-/// It is no integer, or there is no such database.
+/// The argument is not an integer, or there is no such database.
 pub(in crate::commands) fn database_index(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
     let number = call.integer(index)?;
     let number = i32::try_from(number).map_err(|_| {
@@ -68,9 +68,10 @@ fn flushall(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// See that a dump does not bring back what was just removed; whether the reply is to wait for that, as in Redis.
+/// Schedules a save so that the old dump cannot restore the flushed keys. Returns whether the reply must wait
+/// for the save, as in Redis.
 fn save_emptiness(keyspace: &mut Keyspace, server: &mut Server) -> bool {
-    // Nobody needs the keys any more that are on their way. Replicas come again.
+    // A snapshot in progress is now obsolete. Its replicas will reconnect and sync again.
     cancel(keyspace, server, Purpose::Sync);
     if !server.saves.is_waited_for() {
         cancel(keyspace, server, Purpose::Save);
@@ -79,12 +80,13 @@ fn save_emptiness(keyspace: &mut Keyspace, server: &mut Server) -> bool {
         return false;
     }
     server.saves.scheduled = true;
-    // A replica does what its primary has answered already. The append-only file has the command itself.
+    // No need to wait on a replica, whose primary has already replied, or with an AOF, which records the
+    // command itself.
     !server.replication.is_replica() && !server.aof.can_be_loaded() && server.saves.may_try(server.now)
 }
 
 fn flush(call: &mut Call<'_>, databases: &[usize]) -> CommandResult {
-    // As in Redis's default configuration, memory is freed later unless SYNC demands to wait for it.
+    // As in Redis's default configuration, memory is freed lazily unless SYNC is given.
     let wait = match call.args.len() {
         1 => false,
         2 if call.is_word(1, "SYNC") => true,
@@ -109,7 +111,6 @@ fn flush(call: &mut Call<'_>, databases: &[usize]) -> CommandResult {
 const DANGEROUS: Category = Category::KEYSPACE.union(Category::DANGEROUS);
 const ALL: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("swapdb", 3, Group::Server, swapdb)
         .flags(Flags::WRITE.union(Flags::FAST))

@@ -1,4 +1,4 @@
-//! DEBUG: helpers of test suites. Only for those whom `enable-debug-command` lets.
+//! DEBUG: helpers for test suites. Access is controlled by `enable-debug-command`.
 
 use std::time::Duration;
 
@@ -18,13 +18,13 @@ use crate::replication::new_history_id;
 use crate::resp::parse_i64;
 use crate::server::images::{cancel, load_now, save_now};
 
-/// The longest sleep that makes sense.
+/// Upper limit of DEBUG SLEEP, in seconds.
 const SLEEP_S_MAX: f64 = 1e9;
-/// Bits of the clock that times the use of keys.
+/// The LRU clock has 24 bits.
 const LRU_CLOCK_MASK: i64 = 0xff_ffff;
-/// Bytes of a payload beside the value: its type, version and checksum.
+/// The bytes that a DUMP payload adds to the value: type, version and checksum.
 const PAYLOAD_FRAME_BYTES: usize = 11;
-/// Keys that DEBUG POPULATE makes at most: more would hold the node up for minutes.
+/// Maximum number of keys for DEBUG POPULATE. More would block the node for minutes.
 const POPULATE_MAX: i64 = 100_000_000;
 
 /// DEBUG subcommand [arg ...]
@@ -55,7 +55,7 @@ fn debug(call: &mut Call<'_>) -> CommandResult {
         (b"reload", 2..) => return reload(call),
         (b"loadaof", 2) => return load_aof(call),
         (b"error", 3) => return Err(CommandError::new(call.args.get(2))),
-        // The log is Python's, and has no use for the message.
+        // The message is discarded: Python owns the log and has no use for it.
         (b"log", 3) => call.reply.ok(),
         (b"populate", 3..=5) => return populate(call),
         (b"protocol", 3) => return debug_protocol::reply(call),
@@ -64,7 +64,7 @@ fn debug(call: &mut Call<'_>) -> CommandResult {
             call.reply.ok();
         }
         (b"structsize", 2) => call.reply.bulk(b"bits:64"),
-        // Mechanisms that Valkey's tests switch and that do not exist here.
+        // Valkey's tests toggle these mechanisms, which do not exist here.
         (
             b"quicklist-packed-threshold"
             | b"dict-resizing"
@@ -114,7 +114,7 @@ fn reload(call: &mut Call<'_>) -> CommandResult {
         match word.to_ascii_lowercase().as_slice() {
             b"nosave" => save = false,
             b"noflush" => flush = false,
-            // Keys of the file that are there already, which NOFLUSH leaves, end the loading all the same.
+            // MERGE is ignored: with NOFLUSH, a key in the file that already exists still aborts the load.
             b"merge" => {}
             _ => {
                 return Err(CommandError::text(
@@ -155,16 +155,16 @@ fn load_aof(call: &mut Call<'_>) -> CommandResult {
 
 /// DEBUG SLEEP seconds
 ///
-/// The client that asks waits; the node serves on, as it would be missed by its cluster otherwise. In a transaction,
-/// during which nothing else may happen, the whole node sleeps.
+/// Only the calling client waits. The node keeps serving, because the cluster would otherwise consider it
+/// failed. Inside a transaction, which must be atomic, the whole node sleeps.
 fn sleep(call: &mut Call<'_>) {
     let text = String::from_utf8_lossy(call.args.get(2));
-    // As in Redis, what is no number is no time.
+    // As in Redis, an invalid number counts as 0.
     let seconds = text.trim().parse::<f64>().unwrap_or_default();
     let seconds = if seconds.is_nan() { 0.0 } else { seconds.clamp(0.0, SLEEP_S_MAX) };
     if call.session.flags.contains(SessionFlags::IN_EXEC) {
         std::thread::sleep(Duration::from_secs_f64(seconds));
-        // Those who are served after the transaction are in the time after it.
+        // Refresh the cached time for the commands that run after the transaction.
         call.server.now = Now::read();
         call.reply.ok();
     } else if seconds == 0.0 {
@@ -194,7 +194,7 @@ fn object(call: &mut Call<'_>) -> CommandResult {
     let (access, encoding, bytes, nodes) = found.ok_or(CommandError::NO_SUCH_KEY)?;
     let clock = &call.keys.keyspace.access_clock;
     let idle_s = if clock.counts_uses() { 0 } else { clock.idle_ms(access) as i64 / 1_000 };
-    // The address of a value stays secret; this has as many digits.
+    // The value's real address is not disclosed.
     call.reply.simple(&format!(
         "Value at:0x0 refcount:1 encoding:{encoding} serializedlength:{bytes} lru:{} lru_seconds_idle:{idle_s}{nodes}",
         (clock_s - idle_s) & LRU_CLOCK_MASK
@@ -202,7 +202,7 @@ fn object(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// What is shown of a list that is kept in nodes.
+/// Formats the `ql_*` fields of a quicklist.
 fn nodes_of(list: &List, config: &Config) -> String {
     let nodes = list.node_count();
     format!(
@@ -245,7 +245,7 @@ fn populate(call: &mut Call<'_>) -> CommandResult {
         }
         call.keys.set(&key, NewValue::Bytes(&value), NewExpiry::None);
         call.altered(&key);
-        // Replicas may refuse DEBUG to all clients.
+        // Replicate as SET, because a replica may have DEBUG disabled.
         call.replicate(&[b"SET", &name, &value]);
     }
     call.reply.ok();
@@ -254,7 +254,6 @@ fn populate(call: &mut Call<'_>) -> CommandResult {
 
 const ADMIN: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::LOADING).union(Flags::STALE);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("debug", -2, Group::Server, debug)
     .flags(ADMIN)
     .about("1.0.0", "Commands for tests of servers and clients.")];

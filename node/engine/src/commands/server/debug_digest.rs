@@ -1,4 +1,4 @@
-//! DEBUG DIGEST and DEBUG DIGEST-VALUE: whether two servers hold the same data.
+//! DEBUG DIGEST and DEBUG DIGEST-VALUE, for checking whether two servers hold the same data.
 
 use crate::commands::call::{Call, CommandResult};
 use crate::observe::Digest;
@@ -9,7 +9,7 @@ pub(super) fn of_all(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// DEBUG DIGEST-VALUE [key ...]; a key that does not exist has a digest of zeros.
+/// DEBUG DIGEST-VALUE [key ...]. The digest of a missing key is all zeros.
 pub(super) fn of_values(call: &mut Call<'_>) -> CommandResult {
     call.reply.array(call.args.len() - 2);
     for index in 2..call.args.len() {

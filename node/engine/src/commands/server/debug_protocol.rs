@@ -1,10 +1,10 @@
-//! DEBUG PROTOCOL: a value of each type of the protocol, for tests of clients.
+//! DEBUG PROTOCOL: a sample value of each RESP type, for testing clients.
 
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::Protocol;
 
-/// Answer with a value of the type that argument 2 names; the values are Valkey's.
+/// Replies with a value of the type named by argument 2. The values are the same as in Valkey.
 pub(super) fn reply(call: &mut Call<'_>) -> CommandResult {
     let is_resp3 = call.reply.protocol == Protocol::Resp3;
     let name = call.args.get(2).to_ascii_lowercase();
@@ -12,7 +12,7 @@ pub(super) fn reply(call: &mut Call<'_>) -> CommandResult {
     match name.as_slice() {
         b"string" => reply.bulk(b"Hello World"),
         b"integer" => reply.integer(12_345),
-        // Valkey's value, which is no better approximation of pi.
+        // Valkey returns exactly 3.141; the value is not meant to be pi.
         b"double" => reply.double(f64::from(3_141) / 1_000.0),
         b"null" => reply.null(),
         b"array" => {

@@ -1,4 +1,4 @@
-//! HOTKEYS: which keys take the most processor time and network, while a session counts them.
+//! HOTKEYS: tracking sessions that find the keys that use the most CPU time and network bandwidth.
 
 use super::hotkeys_top;
 use crate::command_table::{CommandError, Flags, Group};
@@ -67,7 +67,8 @@ fn number(call: &Call<'_>, index: usize, range: std::ops::RangeInclusive<i64>) -
     parse_i64(call.args.get(index)).filter(|number| range.contains(number)).map(i64::unsigned_abs)
 }
 
-/// The metrics in the arguments from 4 on. Unknown ones are for newer servers, as long as there is one that is known.
+/// Parses the metrics, which start at argument 4. Unknown metrics are ignored for forward compatibility,
+/// provided that one is known.
 fn metrics(call: &Call<'_>, count: usize) -> Result<Metrics, CommandError> {
     let mut metrics = Metrics::default();
     for index in (4..call.args.len()).take(count) {
@@ -86,7 +87,7 @@ fn metrics(call: &Call<'_>, count: usize) -> Result<Metrics, CommandError> {
     Ok(metrics)
 }
 
-/// The slots behind their count in argument `index`, and how many there are.
+/// Parses the slot count at argument `index` and the slots after it. Returns the slots and their count.
 fn slots(call: &Call<'_>, index: usize, is_second: bool) -> Result<(SlotSet, usize), CommandError> {
     if !call.server.identity.cluster {
         return Err(CommandError::text("ERR SLOTS parameter cannot be used in non-cluster mode"));
@@ -142,7 +143,7 @@ fn get(call: &mut Call<'_>) -> CommandResult {
     let Metrics { cpu, net } = tally.options.metrics;
     let has_slots = tally.options.slots.is_some();
     let is_sampled = has_slots && tally.options.sample_ratio > 1;
-    // One map in an array, for those who gather the answers of several nodes.
+    // The map is wrapped in an array, so that clients can merge the replies of several nodes.
     call.reply.array(1);
     let begun = call.reply.begin();
     let mut fields = 0;
@@ -199,7 +200,7 @@ fn get(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Write slots as arrays, each of one slot or of the first and the last of several.
+/// Writes slots as ranges: `[slot]` for a single slot, `[first, last]` for consecutive slots.
 fn write_ranges(reply: &mut Reply, is_shown: impl Fn(SlotIndex) -> bool) {
     let mut ranges: Vec<(u16, u16)> = Vec::new();
     for slot in SlotIndex::all().filter(|slot| is_shown(*slot)).map(SlotIndex::get) {
@@ -222,7 +223,6 @@ const fn row(name: &'static str, arity: i32, handler: Handler) -> Command {
         .tips(&["request_policy:special"])
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::container(
     "hotkeys",
     Group::Server,
@@ -262,7 +262,7 @@ mod tests {
             ("GET k1", "$1\r\nv\r\n"),
         ]);
         let shown = node.run("HOTKEYS GET");
-        // 33 and 28 bytes for the first key; 47 for the two others together.
+        // `k1` has 33 + 28 bytes. `a` and `b` share 47 bytes.
         assert!(
             shown.ends_with("$12\r\nby-net-bytes\r\n*4\r\n$2\r\nk1\r\n:61\r\n$1\r\na\r\n:23\r\n"),
             "{shown}"

@@ -1,4 +1,4 @@
-//! HOTKEYS TOP: the most used and the biggest keys, as the node always knows them.
+//! HOTKEYS TOP: the most used and the largest keys, which the node tracks continuously.
 
 use std::cmp::Reverse;
 
@@ -61,7 +61,7 @@ fn top(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The row, which stands among the subcommands.
+/// The command table entry, included in the subcommands of HOTKEYS.
 pub(super) const ROW: Command = Command::new("hotkeys|top", -3, Group::Server, top)
     // Without the `readonly` flag, this diagnostic does not wait for unconfirmed writes.
     .flags(Flags::STALE)

@@ -18,7 +18,6 @@ fn info(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("info", -1, Group::Server, info)
     .flags(EVER)
     .with_categories(Category::DANGEROUS)

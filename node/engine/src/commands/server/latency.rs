@@ -1,4 +1,4 @@
-//! LATENCY: what took long, and how long commands take.
+//! LATENCY: latency spikes by event, and latency histograms by command.
 
 use crate::command_table::{CommandError, CommandSpec, Flags, Group};
 use crate::commands::Command;
@@ -110,7 +110,6 @@ const fn row(name: &'static str, arity: i32, handler: Handler) -> Command {
     Command::new(name, arity, Group::Server, handler).flags(ADMIN).tips(TIPS)
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::container(
     "latency",
     Group::Server,

@@ -10,7 +10,7 @@ fn lolwut(call: &mut Call<'_>) -> CommandResult {
     if call.args.len() > 2 && call.is_word(1, "VERSION") {
         call.integer(2)?;
     }
-    // The first rows of Pascal's triangle, odd numbers marked: Sierpinski's.
+    // Sierpinski's triangle: the first rows of Pascal's triangle, with the odd numbers marked.
     let mut art = String::new();
     for row in 0u32..16 {
         art.push_str(&" ".repeat(15 - row as usize));
@@ -24,7 +24,6 @@ fn lolwut(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("lolwut", -1, Group::Server, lolwut)
     .flags(Flags::READONLY.union(Flags::FAST))
     .usage("[VERSION version]")

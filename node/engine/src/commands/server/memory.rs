@@ -1,4 +1,4 @@
-//! MEMORY: what memory is used for.
+//! MEMORY: reports on memory usage.
 
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::call::{Call, CommandResult};
@@ -13,7 +13,7 @@ fn usage(call: &mut Call<'_>) -> CommandResult {
         if !call.is_word(index, "SAMPLES") || index + 1 == call.args.len() {
             return Err(CommandError::SYNTAX);
         }
-        // Sizes are kept count of, so there is nothing to sample.
+        // Sizes are tracked exactly, so SAMPLES is validated but ignored.
         if call.integer(index + 1)? < 0 {
             return Err(CommandError::SYNTAX);
         }
@@ -72,7 +72,7 @@ fn stats(call: &mut Call<'_>) -> CommandResult {
         call.reply.map(2);
         call.reply.bulk(b"overhead.hashtable.main");
         call.reply.integer(keyspace.database(*index).table_bytes() as i64);
-        // Keys that expire are in no table of their own.
+        // There is no separate table for keys with an expiry.
         call.reply.bulk(b"overhead.hashtable.expires");
         call.reply.integer(0);
     }
@@ -101,7 +101,7 @@ fn stats(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// A value of MEMORY STATS.
+/// The value of a MEMORY STATS field.
 enum Figure {
     Count(i64),
     Share(f64),
@@ -124,7 +124,7 @@ fn malloc_stats(call: &mut Call<'_>) -> CommandResult {
 /// MEMORY PURGE
 fn purge(call: &mut Call<'_>) -> CommandResult {
     call.keys.keyspace.release_unused_memory();
-    // What lies between keys goes back bit by bit.
+    // Fragmented memory is released incrementally.
     call.keys.keyspace.begin_defragmentation(Choice::Emptiest);
     call.server.defragmentation.ask();
     call.reply.ok();
@@ -133,7 +133,6 @@ fn purge(call: &mut Call<'_>) -> CommandResult {
 
 const SHARDS: &[&str] = &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"];
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::container(
     "memory",
     Group::Server,
@@ -174,7 +173,7 @@ mod tests {
     #[test]
     fn usage_is_what_storing_the_key_has_taken() {
         let mut node = Node::alone();
-        // The first keys bring the tables, and room for others in the same slot.
+        // The first keys allocate the tables, which leaves capacity for more keys in the same slot.
         node.run("MSET {a}1 1 {a}2 1 {a}3 1 {a}4 1 {a}5 1 {a}6 1");
         for (key, value) in [("{a}7", "1".to_owned()), ("{a}8", "v".repeat(1_000))] {
             let before = node.core.keyspace.slab_bytes();

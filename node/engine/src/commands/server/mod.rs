@@ -1,4 +1,4 @@
-//! The server: what it says about itself, its settings, its data as a whole.
+//! Server commands: status, diagnostics, settings, persistence and operations on entire databases.
 
 mod append_only;
 mod command_log;
@@ -23,7 +23,6 @@ use crate::commands::Command;
 
 const EVER: Flags = Flags::LOADING.union(Flags::STALE);
 
-/// The tables of this folder.
 pub(super) const TABLES: &[&[Command]] = &[
     append_only::TABLE,
     command_log::TABLE,

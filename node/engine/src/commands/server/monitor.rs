@@ -1,4 +1,4 @@
-//! MONITOR: watch what other clients do.
+//! MONITOR: streams the commands of other clients.
 
 use crate::clients::SessionFlags;
 use crate::command_table::{Flags, Group};
@@ -7,7 +7,7 @@ use crate::commands::call::{Call, CommandResult};
 
 /// MONITOR
 fn monitor(call: &mut Call<'_>) -> CommandResult {
-    // As in Redis, saying it again is not answered at all.
+    // As in Redis, a repeated MONITOR gets no reply.
     if !call.session.flags.contains(SessionFlags::MONITOR) {
         call.session.flags.insert(SessionFlags::MONITOR);
         call.server.monitors.push(call.session.key);
@@ -18,7 +18,6 @@ fn monitor(call: &mut Call<'_>) -> CommandResult {
 
 const FLAGS: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::LOADING).union(Flags::STALE);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("monitor", 1, Group::Server, monitor)
     .flags(FLAGS)
     .about("1.0.0", "Show every command that the server runs.")];

@@ -11,12 +11,12 @@ use crate::log_lines;
 /// Replicated settings, each with a value.
 type Values = Vec<(&'static Setting, String)>;
 
-/// The current values of the replicated settings among the arguments of CONFIG SET.
+/// Returns the current values of the replicated settings among the arguments of CONFIG SET.
 pub(super) fn current_values(config: &Config, pairs: &[(&[u8], &[u8])]) -> Values {
     pairs.iter().filter_map(|(name, _)| replicated_setting(name)).map(|row| (row, row.get(config))).collect()
 }
 
-/// Record a successful CONFIG SET; `previous` are the values that it has replaced.
+/// Records a successful CONFIG SET. `previous` holds the values that it replaced.
 pub(super) fn record(call: &mut Call<'_>, previous: Values) {
     let (flags, server) = (call.session.flags, &mut *call.server);
     for (row, previous) in previous {
@@ -30,7 +30,7 @@ pub(super) fn record(call: &mut Call<'_>, previous: Values) {
     server.schedule_port_settings();
 }
 
-/// Apply the overrides in the argument of a PING from the primary, if it contains any.
+/// Applies the overrides, if any, in the argument of a PING from the primary.
 #[cold]
 pub(in crate::commands) fn apply(call: &mut Call<'_>) {
     let known = &call.server.replication.port_settings;

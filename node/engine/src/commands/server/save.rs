@@ -1,4 +1,4 @@
-//! Saving the keyspace to a file.
+//! SAVE, BGSAVE and LASTSAVE.
 
 use crate::clients::{SessionFlags, Waiting};
 use crate::command_table::{Category, CommandError, Flags, Group};
@@ -12,12 +12,13 @@ const STARTED: &str = "Background saving started";
 
 /// SAVE
 ///
-/// The client that asks waits; others are served meanwhile, and what they change is not in the file.
+/// Only the calling client waits. Other clients are served meanwhile, and their changes are not included in
+/// the snapshot.
 fn save(call: &mut Call<'_>) -> CommandResult {
     match begin_save(call.keys.keyspace, call.server) {
         Ok(()) => {}
         Err(SaveError::Busy(Purpose::Save)) => return Err(CommandError::text(IN_PROGRESS)),
-        // Another image is on its way: this one is made when that is out.
+        // Another snapshot is in progress. The save starts when that one has finished.
         Err(SaveError::Busy(_)) => call.server.saves.scheduled = true,
         Err(SaveError::Io(_)) => return Err(CommandError::text("ERR")),
     }
@@ -78,7 +79,6 @@ fn lastsave(call: &mut Call<'_>) -> CommandResult {
 
 const SAVING: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::NO_ASYNC_LOADING);
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     Command::new("save", 1, Group::Server, save)
         .flags(SAVING.union(Flags::NO_MULTI))

@@ -13,7 +13,6 @@ fn time(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[Command::new("time", 1, Group::Server, time)
     .flags(EVER.union(Flags::FAST))
     .tips(&["nondeterministic_output"])

@@ -10,7 +10,7 @@ use crate::resp::Mark;
 use crate::scripts::ExecProgress;
 use crate::server::clients::Asked;
 
-/// MULTI; that it is not nested has been checked before.
+/// MULTI. The dispatcher has already rejected a nested MULTI.
 fn multi(call: &mut Call<'_>) -> CommandResult {
     call.session.flags.insert(SessionFlags::MULTI);
     call.server.transaction(call.session);
@@ -28,7 +28,8 @@ fn discard(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// EXEC; that the queued commands' keys lie in one slot that is served here has been checked before.
+/// EXEC. The dispatcher has already checked that the queued commands' keys are in one slot that this node
+/// serves.
 fn exec(call: &mut Call<'_>) -> CommandResult {
     let begun = call.reply.mark();
     if let Some(ExecProgress { transaction, next, reply }) = progress(call) {
@@ -60,7 +61,8 @@ fn exec(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Whether a watched key has changed. One whose slot has moved to another shard may have changed there.
+/// Returns whether a watched key has changed. A key whose slot has moved to another shard counts as changed,
+/// because it may have been modified there.
 fn has_changed(call: &mut Call<'_>, watch: &Watch) -> bool {
     let (server, slot) = (&*call.server, watch.name.slot);
     let has_moved = server.identity.cluster
@@ -71,13 +73,13 @@ fn has_changed(call: &mut Call<'_>, watch: &Watch) -> bool {
         || (watch.existed && !call.keys.in_database(watch.name.db).exists(&watch.name.hashed()))
 }
 
-/// How far this EXEC has come, if a script in it was left.
+/// Takes the saved progress of this EXEC if one of its scripts is suspended.
 #[inline]
 fn progress(call: &mut Call<'_>) -> Option<ExecProgress> {
     call.server.scripts.running.as_mut()?.exec.take()
 }
 
-/// Run the commands of a transaction from one on, each as a client's own command.
+/// Runs the queued commands from index `first`, each like an ordinary client command.
 fn run_queued(
     call: &mut Call<'_>,
     begun: Mark,
@@ -125,13 +127,14 @@ fn run_queued(
     Ok(())
 }
 
-/// The transaction is over.
+/// Leaves the transaction state and recycles the transaction's buffers.
 fn end(call: &mut Call<'_>, transaction: Box<Transaction>) {
     call.session.flags.remove(SessionFlags::IN_EXEC | SessionFlags::MULTI);
     call.server.spare_transaction.put(transaction);
 }
 
-/// Keep the reply from the first gap on until Python has filled all gaps; each is an id and the reply's length there.
+/// Holds back the reply from the first gap onwards until Python has filled all gaps. Each gap is a control
+/// request id and its offset in the reply.
 #[cold]
 fn keep_partial_reply(call: &mut Call<'_>, first_gap: Mark, gaps: &[(u64, usize)]) {
     let end = call.reply.queue.len();
@@ -143,7 +146,6 @@ fn keep_partial_reply(call: &mut Call<'_>, first_gap: Mark, gaps: &[(u64, usize)
     call.session.waiting = Waiting::Control(gaps[0].0);
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     row("multi", 1, multi, FAST.union(Flags::NO_MULTI))
         .about("1.2.0", "Queue the commands that follow, up to EXEC."),

@@ -1,4 +1,4 @@
-//! Transactions: commands that are queued and then run together, unless a watched key has changed.
+//! Transactions: commands are queued and then run atomically, unless a watched key has changed.
 
 mod exec;
 #[cfg(test)]
@@ -16,5 +16,4 @@ const fn row(name: &'static str, arity: i32, handler: Handler, flags: Flags) -> 
     Command::new(name, arity, Group::Transactions, handler).flags(flags)
 }
 
-/// The tables of this folder.
 pub(super) const TABLES: &[&[Command]] = &[exec::TABLE, watch::TABLE];

@@ -120,19 +120,19 @@ fn a_key_that_expires_while_it_is_watched_counts_as_changed() {
     node.run("WATCH k");
     node.wait_ms(20);
     node.expect(&[("MULTI", "+OK\r\n"), ("EXEC", "*-1\r\n")]);
-    // Seen by another client first, or removed by the clock.
+    // The same applies if the expired key is removed before EXEC, here by another client's read.
     node.run("SET k v PX 10");
     node.run("WATCH k");
     node.wait_ms(20);
     assert_eq!(node.run_as(2, "GET k"), "$-1\r\n");
     node.expect(&[("MULTI", "+OK\r\n"), ("EXEC", "*-1\r\n")]);
-    // It expired before it was watched: that it goes now is no change.
+    // The key expired before WATCH, so its removal is not a change.
     node.run("SET k v PX 10");
     node.wait_ms(20);
     node.run("WATCH k");
     assert_eq!(node.run_as(2, "GET k"), "$-1\r\n");
     node.expect(&[("MULTI", "+OK\r\n"), ("EXEC", "*0\r\n")]);
-    // Nor does a database matter in which a missing key had none.
+    // Flushing or swapping a database does not change a key that was already missing.
     node.run("WATCH k");
     node.run_as(2, "FLUSHALL");
     node.run_as(2, "SWAPDB 0 1");

@@ -5,9 +5,10 @@ use crate::command_table::{Flags, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 
-/// WATCH key [key ...]; that it is not in a transaction has been checked before.
+/// WATCH key [key ...]. The dispatcher has already rejected WATCH inside a transaction.
 fn watch(call: &mut Call<'_>) -> CommandResult {
-    // Expired keys are removed first, and that is replicated: to this client they count as missing from the beginning.
+    // First remove expired keys and replicate their removal, so that they count as missing from the start of
+    // the watch.
     for index in 1..call.args.len() {
         let key = call.key(index);
         call.keys.exists(&key);
@@ -33,7 +34,6 @@ fn unwatch(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// The rows of this file.
 pub(super) const TABLE: &[Command] = &[
     row("watch", -2, watch, FAST.union(Flags::NO_MULTI))
         .usage("key [key ...]")

@@ -1,4 +1,4 @@
-//! The append-only file.
+//! Settings of the append-only file.
 
 use super::{Allowed, INT, Kind, Reason, SIZE, Setting, inert, row};
 use crate::config::Fsync;

@@ -1,16 +1,16 @@
-//! Connections and the protocol.
+//! Settings of client connections and the protocol.
 
 use super::{Allowed, INT, Kind, LONG, SIZE, Setting, inert, row};
 use crate::config::kinds::parse_word;
 
-/// The least that Redis allows for what a request may take.
+/// The smallest request size limit that Redis allows.
 const REQUEST_BYTES_MIN: u64 = 1 << 20;
 
-/// The least and the most that memcached allows for a value.
+/// The range that memcached allows for the maximum item size.
 const ITEM_BYTES_MIN: u64 = 1 << 10;
 const ITEM_BYTES_MAX: u64 = 1 << 30;
 
-/// The channels of a new user: all, or none.
+/// The default channel permissions of a new user: all or none.
 const PUBSUB_DEFAULTS: &[&str] = &["allchannels", "resetchannels"];
 
 pub(super) const TABLE: &[Setting] = &[

@@ -1,4 +1,4 @@
-//! The cluster. What a node needs to know of it, it hears from its host's bus.
+//! Cluster settings. Most are inert, because a node learns the cluster's state from its host's bus.
 
 use super::{Allowed, INT, Kind, LONG, SIZE, Setting, inert, row};
 

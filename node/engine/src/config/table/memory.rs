@@ -1,4 +1,4 @@
-//! Memory: limits, eviction, freeing, expiry.
+//! Memory settings: limits, eviction, lazy freeing, expiry and defragmentation.
 
 use super::{Allowed, INT, Kind, LONG, SIZE, Setting, inert, row};
 use crate::config::MemoryShare;

@@ -1,4 +1,4 @@
-//! The table of settings: one row each, in files by what they are about.
+//! The settings table: one row per setting, grouped into files by topic.
 
 macro_rules! integer {
     ($name:literal, $($field:ident).+, $min:expr, $max:expr) => {
@@ -40,7 +40,7 @@ mod tls;
 use super::Config;
 use super::kinds::{Allowed, Kind, Reason, parse_in};
 
-/// Settings about one node's identity, host, files or role in failover. They are never replicated.
+/// Settings that concern one node's identity, host, files or role in failover. They are never replicated.
 const NODE_LOCAL: &[&str] = &[
     "ack-replicas",
     "appendonly",
@@ -53,50 +53,50 @@ const NODE_LOCAL: &[&str] = &[
 ];
 const NODE_LOCAL_PREFIXES: &[&str] = &["cluster-", "replica-", "shutdown-", "tls-"];
 
-/// A setting's row.
+/// The definition of a setting.
 #[derive(Debug)]
 pub struct Setting {
     pub name: &'static str,
-    /// Another name for it, which older clients use.
+    /// A legacy name, which older clients use.
     alias: Option<&'static str>,
-    /// Only given at the start.
+    /// Can only be set at startup.
     pub immutable: bool,
-    /// Left as it is, though Valkey can change it while it serves: the value that it has is taken, no other.
+    /// Immutable here although Valkey can change it at run time. CONFIG SET accepts only the current value.
     pub kept: bool,
-    /// Shown only when asked for by name.
+    /// CONFIG GET returns it only for its exact name, not for a pattern.
     pub hidden: bool,
-    /// Only for the start, and nothing that CONFIG knows.
+    /// Accepted only at startup, and unknown to CONFIG.
     pub unlisted: bool,
-    /// Not to be changed by clients.
+    /// Clients may not change it.
     pub protected: bool,
     /// The value is a secret.
     pub sensitive: bool,
-    /// Its kind does nothing with it, but somebody reads its value: Python, or a command.
+    /// The setting is inert in `Config`, but Python or a command reads its value.
     followed: bool,
-    /// What a number counts; empty if it is no amount of anything, or if its kind says it.
+    /// The unit of a numeric value. Empty if it has none, or if `kind` implies it.
     unit: &'static str,
     kind: Kind,
 }
 
 impl Setting {
-    /// Read `value` into the configuration.
+    /// Parses `value` and stores it in the configuration.
     ///
     /// # Errors
-    /// The reason, in Redis's words.
+    /// The reason the value is invalid, worded as in Redis.
     pub fn set(&self, config: &mut Config, value: &[u8]) -> Result<(), Reason> {
         if let Kind::Secret { field, .. } = self.kind {
             value.clone_into(field(config));
             return Ok(());
         }
         let value = &*String::from_utf8_lossy(value);
-        // Redis reads numbers to their last byte, and everything else up to the first NUL.
+        // Redis parses numbers over their full length, and truncates everything else at the first NUL.
         let whole =
             matches!(self.kind, Kind::Integer { .. } | Kind::Inert { allowed: Allowed::Range(..), .. });
         let value = if whole { value } else { value.split('\0').next().unwrap_or_default() };
         self.kind.set(self.name, config, value)
     }
 
-    /// The present value, as CONFIG GET shows it.
+    /// Returns the current value as CONFIG GET reports it.
     pub fn get_bytes(&self, config: &Config) -> Vec<u8> {
         match self.kind {
             Kind::Secret { get, .. } => get(config).to_vec(),
@@ -104,24 +104,24 @@ impl Setting {
         }
     }
 
-    /// The same as text; what is none is replaced.
+    /// Returns the current value as a string, with invalid UTF-8 replaced.
     pub fn get(&self, config: &Config) -> String {
         self.kind.get(self.name, config)
     }
 
-    /// Whether it stays as it is and these words mean the value that it has.
+    /// Returns whether the setting accepts its current value (see `kept`) and `value` is equivalent to it.
     pub fn is_set_to(&self, config: &Config, value: &[u8]) -> bool {
         let mut changed = config.clone();
         self.kept && self.set(&mut changed, value).is_ok() && self.get(&changed) == self.get(config)
     }
 
-    /// Whether a value other than the default changes anything, or is refused because it would not.
+    /// Returns whether a non-default value is either honoured or rejected, as opposed to silently ignored.
     pub fn has_effect(&self) -> bool {
         self.followed
             || !matches!(self.kind, Kind::Inert { allowed, .. } if !matches!(allowed, Allowed::Default(_)))
     }
 
-    /// What a number counts, such as `ms`.
+    /// Returns the unit of a numeric value, such as `ms`.
     pub const fn unit(&self) -> &'static str {
         match self.kind {
             Kind::Memory { .. } => "bytes",
@@ -129,24 +129,24 @@ impl Setting {
         }
     }
 
-    /// The values that it takes, for people; empty if they have a shape of their own.
+    /// Returns a human-readable description of the valid values, or an empty string for a custom format.
     pub fn range(&self) -> String {
         self.kind.range()
     }
 
-    /// Whether it can be changed while the node serves.
+    /// Returns whether the setting can be changed at run time.
     pub const fn changes_live(&self) -> bool {
         !self.immutable && !self.protected && !self.unlisted
     }
 
-    /// Whether CONFIG SET at a plain port also changes it on the port's replicas.
+    /// Returns whether CONFIG SET at a plain port also changes the setting on the port's replicas.
     pub fn is_replicated(&self) -> bool {
         let is_node_local = NODE_LOCAL.contains(&self.name)
             || NODE_LOCAL_PREFIXES.iter().any(|prefix| self.name.starts_with(prefix));
         self.changes_live() && self.has_effect() && !self.sensitive && !self.hidden && !is_node_local
     }
 
-    /// Its name, and the older one.
+    /// Returns the setting's name and its alias, if any.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
         std::iter::once(self.name).chain(self.alias)
     }
@@ -188,7 +188,7 @@ impl Setting {
     }
 }
 
-/// All rows.
+/// Returns all settings.
 pub fn settings() -> impl Iterator<Item = &'static Setting> {
     let tables = [
         append_only::TABLE,
@@ -225,7 +225,7 @@ const fn inert(name: &'static str, default: &'static str, allowed: Allowed) -> S
     row(name, Kind::Inert { default, allowed })
 }
 
-/// The largest value of Redis's numbers of 32 and of 64 bits.
+/// The maximum values of Redis's 32-bit and 64-bit integer settings.
 const INT: i64 = i32::MAX as i64;
 const LONG: i64 = i64::MAX;
 const SIZE: u64 = i64::MAX as u64;

@@ -1,4 +1,4 @@
-//! What is recorded about the work: logs of commands, latency, events.
+//! Observability settings: command logs, latency tracking and keyspace events.
 
 use super::{INT, Kind, LONG, Setting, row};
 use crate::config::{Percentiles, notify};
@@ -41,7 +41,7 @@ pub(super) const TABLE: &[Setting] = &[
         Kind::Other {
             get: |config| config.hz.to_string(),
             set: |config, value| {
-                // Redis takes any number and uses the nearest possible one.
+                // Like Redis, accept any value and clamp it to the supported range.
                 config.hz = super::parse_in(value, 0, INT)?.clamp(1, 500);
                 Ok(())
             },

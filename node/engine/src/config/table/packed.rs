@@ -1,4 +1,4 @@
-//! Sizes up to which collections are packed, and what streams know of their producers.
+//! Settings of the packed encodings and of stream idempotency.
 
 use super::{INT, Kind, LONG, SIZE, Setting, row};
 

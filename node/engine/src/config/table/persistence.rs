@@ -1,4 +1,4 @@
-//! Files: snapshots.
+//! Settings of RDB snapshots and the data directory.
 
 use super::{Allowed, INT, Kind, Setting, inert, row};
 use crate::config::kinds::parse_word;

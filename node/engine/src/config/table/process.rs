@@ -1,4 +1,4 @@
-//! The process: its logs, its place in the system, what DEBUG may do.
+//! Process settings: logging, system integration, shutdown and access to DEBUG.
 
 use super::{Allowed, INT, Kind, Setting, inert, row};
 use crate::config::DebugAccess;

@@ -1,4 +1,4 @@
-//! Replicas and primaries.
+//! Replication settings.
 
 use super::{Allowed, INT, Kind, LONG, SIZE, Setting, inert, row};
 use crate::config::Consistency;

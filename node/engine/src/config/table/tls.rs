@@ -1,10 +1,10 @@
-//! TLS: certificates, and who has to speak it.
+//! TLS settings: certificates, and which connections must be encrypted.
 
 use super::{Allowed, INT, Kind, Setting, inert, row};
 use crate::config::kinds::parse_word;
 use crate::tls::{AuthClients, ClientUser};
 
-/// A flag that means something else while nobody has said it.
+/// A yes/no setting whose default is computed by `$meaning` until it is set explicitly.
 macro_rules! choice {
     ($name:literal, $field:ident, $meaning:ident) => {
         row(

@@ -16,22 +16,23 @@ use crate::resp::{Args, Reply};
 /// The expiration time with which an increment or decrement does not create a missing counter.
 const DO_NOT_CREATE: i64 = u32::MAX as i64;
 
-/// The CAS token for a response.
+/// Returns the CAS token for a response.
 ///
-/// Every response has one, so a read must not fail where no token can be assigned: on a replica, without a lease or without
-/// memory. It gets a token that never matches. With 0, the client's next compare-and-swap would be unconditional.
+/// Every response includes one, so a read must not fail when no token can be assigned: on a replica, without
+/// a lease, or out of memory. It then gets a token that never matches. A token of 0 would make the client's
+/// next compare-and-swap unconditional.
 fn token(call: &mut Call<'_>, key: &HashedKey<'_>) -> u64 {
     let assigned = if call.keys.glance(key).is_some() { number(call, key).ok() } else { None };
     assigned.filter(|token| *token != 0).unwrap_or(CasClock::NEVER_ASSIGNED)
 }
 
 impl Request<'_> {
-    /// Whether the request is conditional and the key exists with another CAS token.
+    /// Returns whether the request is conditional and the key exists with a different CAS token.
     fn conflicts(&self, call: &Call<'_>, key: &HashedKey<'_>) -> bool {
         self.header.cas != 0 && item_of(call, key).is_some_and(|item| item.cas != self.header.cas)
     }
 
-    /// Report a successful write with the item's new CAS token, unless the request is quiet.
+    /// Reports a successful write with the item's new CAS token, unless the request is quiet.
     fn report_write(&self, call: &mut Call<'_>, key: &HashedKey<'_>, value: &[u8]) -> CommandResult {
         if self.header.is_quiet {
             return Ok(());
@@ -40,7 +41,7 @@ impl Request<'_> {
         respond(call, Response { cas, value, ..Response::default() })
     }
 
-    /// The key as the response to a read includes it.
+    /// Returns the key to include in the response to a read: empty except for GETK and GATK.
     fn echoed<'k>(&self, key: &'k [u8]) -> &'k [u8] {
         if matches!(self.header.operation, Some(Operation::GetKey | Operation::GetKeyAndTouch)) {
             key
@@ -69,7 +70,7 @@ pub(super) fn get_and_touch(call: &mut Call<'_>, words: Args<'_>) -> CommandResu
     Ok(())
 }
 
-/// Respond with an item or a miss; whether the item exists.
+/// Responds with the item or a miss. Returns whether the item exists.
 #[inline]
 fn fetch(call: &mut Call<'_>, request: &Request<'_>, key: &HashedKey<'_>) -> bool {
     let (clock, echoed) = (call.keys.keyspace.cas_clock, request.echoed(key.bytes));
@@ -88,7 +89,7 @@ fn fetch(call: &mut Call<'_>, request: &Request<'_>, key: &HashedKey<'_>) -> boo
         write_item(call.reply, &entry, echoed, cas);
         return true;
     }
-    // Assigning a token moves the entry.
+    // Assigning a token moves the entry, so look it up again.
     let cas = token(call, key);
     call.keys.glance(key).map(|entry| write_item(call.reply, &entry, echoed, cas)).is_some()
 }

@@ -19,7 +19,7 @@ pub struct Command {
     pub name: Arg,
 }
 
-/// The command for an operation; `None` for logins, which the dispatcher runs as AUTH.
+/// Returns the command for an operation, or `None` for logins, which the dispatcher runs as AUTH.
 #[inline]
 pub fn command(operation: Operation) -> Option<&'static Command> {
     static COMMANDS: LazyLock<Vec<Option<Command>>> = LazyLock::new(|| {
@@ -66,7 +66,7 @@ struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// Decode the arguments that the parser has produced.
+    /// Decodes the arguments produced by the parser.
     #[inline]
     fn of(words: Args<'a>) -> Self {
         let head = words.get(0);
@@ -76,18 +76,18 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// The `N` bytes at `offset` of the extras; zeros if the request omits them.
+    /// Returns the `N` bytes at `offset` of the extras, or zeros if the request omits them.
     #[inline]
     fn field<const N: usize>(&self, offset: usize) -> [u8; N] {
         self.extras.get(offset..).and_then(<[u8]>::first_chunk).copied().unwrap_or([0; N])
     }
 
-    /// The expiration time at `offset` of the extras.
+    /// Returns the expiration time at `offset` of the extras.
     fn seconds(&self, offset: usize) -> i64 {
         u32::from_be_bytes(self.field(offset)).into()
     }
 
-    /// Report success, unless the request is quiet.
+    /// Reports success, unless the request is quiet.
     fn succeed(&self, call: &mut Call<'_>) -> CommandResult {
         if self.header.is_quiet { Ok(()) } else { respond(call, Response::default()) }
     }
@@ -105,7 +105,7 @@ fn flush(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     request.succeed(call)
 }
 
-/// One response for each statistic of the group that the key names, and then an empty one.
+/// Writes one response for each statistic in the group named by the key, followed by an empty response.
 fn stat(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     match words.get(1) {
         b"reset" => stats::reset(call),

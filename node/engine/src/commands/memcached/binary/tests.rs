@@ -1,4 +1,5 @@
-//! Behaviour that memcached does not have. `tests/differential/test_memcached_binary.py` compares the rest with memcached.
+//! Tests of behaviour that memcached lacks. `tests/differential/test_memcached_binary.py` compares the rest
+//! with memcached.
 
 use crate::keyspace::CasClock;
 use crate::resp::memcached_binary::tests::{request, responses};
@@ -20,7 +21,7 @@ fn exchange(host: &mut Host, wire: &mut Wire, sent: &[u8]) -> Vec<u8> {
     wire.received_bytes()
 }
 
-/// The status and the body of the only response to a request.
+/// Sends a request and returns the status and body of its single response.
 fn ask(host: &mut Host, wire: &mut Wire, sent: &[u8]) -> (u16, String) {
     let [(opcode, status, body)] = responses(&exchange(host, wire, sent)).try_into().expect("one response");
     assert_eq!(opcode, sent[1]);
@@ -39,7 +40,7 @@ fn login(message: &[u8]) -> Vec<u8> {
     request(SASL_AUTH, b"", b"PLAIN", message)
 }
 
-/// A node that requires a login, and an administrator's connection.
+/// Returns a node that requires a login, and an admin connection to it.
 fn protected() -> (Host, Wire) {
     let mut host = Host::alone();
     let mut admin = host.connect();

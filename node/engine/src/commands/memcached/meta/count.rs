@@ -1,4 +1,4 @@
-//! ma: count up or down.
+//! `ma`: the meta command that increments or decrements a counter.
 
 use super::options::{BAD_FLAG, Options};
 use super::{add as add_word, add_number, answer_status, echo, seconds_left};

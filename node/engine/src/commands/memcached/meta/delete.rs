@@ -1,4 +1,4 @@
-//! md: remove a key, or declare its value to be out of date.
+//! `md`: the meta command that deletes a key or marks its value as stale.
 
 use super::answer_status;
 use super::options::{BAD_FLAG, Options};

@@ -1,4 +1,4 @@
-//! mg: what is known of a key, with or without its value.
+//! `mg`: the meta command that returns a key's metadata and, optionally, its value.
 
 use super::options::Options;
 use super::{add, answer_status, echo, idle_s, seconds_left};
@@ -14,12 +14,12 @@ use crate::commands::text::{length_of, string_value};
 use crate::keyspace::{EntryRef, HashedKey, Item, ItemState, NewExpiry};
 use crate::resp::{Args, Reply};
 
-/// What was known of the value before this request.
+/// The item's access state before this request.
 #[derive(Clone, Copy, Default)]
 struct Before {
     is_fetched: bool,
     idle_s: u64,
-    /// There was none.
+    /// The key did not exist, and this request created it.
     is_new: bool,
 }
 
@@ -71,7 +71,7 @@ pub(in crate::commands::memcached) fn get(call: &mut Call<'_>, words: Args<'_>) 
     Ok(())
 }
 
-/// Make an empty value in the place of the one that the client is to make.
+/// Creates an empty placeholder for the value that the client will compute.
 fn vivify(call: &mut Call<'_>, key: &HashedKey<'_>, options: &Options) {
     put_text(call, key, b"", NewExpiry::None, Item::default());
     if let Some(number) = options.new_number {
@@ -79,25 +79,26 @@ fn vivify(call: &mut Call<'_>, key: &HashedKey<'_>, options: &Options) {
     }
 }
 
-/// What is answered, word by word: a word sees what those before it have changed.
+/// Builds the response flag by flag. Each flag sees the changes made by earlier flags.
 struct Answer<'a> {
     words: Args<'a>,
     options: &'a Options,
     before: Before,
-    /// What `T`, `N` and `R` say.
+    /// The deadlines given by `T`, `N` and `R`.
     times: [Option<NewExpiry>; 3],
     now: Now,
     item: Item,
-    /// How long the value lives from now on, if that changes.
+    /// The new expiration time, if the request changes it.
     lives_for: Option<i64>,
-    /// This client is to make the next value: there is none, it is out of date or soon will be, and nobody was asked yet.
+    /// This client wins the right to recompute the value: it is missing, stale or about to expire, and no
+    /// other client has won yet.
     is_winner: bool,
 }
 
 impl Answer<'_> {
     fn write(&mut self, reply: &mut Reply, entry: &EntryRef<'_>) -> Result<(), CommandError> {
         let (item, value, options) = (self.item, string_value(entry)?, self.options);
-        // Who has this very value needs no copy.
+        // Omit the value if the client's CAS token shows that it already has it.
         let gives_value =
             options.value && options.number.is_none_or(|number| number == 0 || number != item.cas);
         if gives_value {

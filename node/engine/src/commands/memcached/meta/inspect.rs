@@ -1,4 +1,4 @@
-//! mn, which does nothing, and me, which tells people what is known of a key.
+//! The meta commands `mn` (no-op) and `me` (human-readable metadata of a key).
 
 use super::{idle_s, seconds_left};
 use crate::commands::call::{Call, CommandResult};

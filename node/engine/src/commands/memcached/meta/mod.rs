@@ -1,7 +1,8 @@
-//! The meta protocol: commands of two letters, whose words behind the key say what is wanted and what is answered.
+//! memcached's meta protocol: two-letter commands whose flags, after the key, select the behaviour and the
+//! response fields.
 //!
-//! Its stale values make a lease: of all clients that get one that is missing, out of date or about to expire, one is told to make
-//! the next (`W`), the others that somebody does (`Z`).
+//! Leases prevent cache stampedes. Of all clients that read a missing, stale or nearly expired value, one
+//! gets `W` and recomputes it. The others get `Z`, which means that a recomputation is under way.
 
 mod count;
 mod delete;
@@ -25,30 +26,30 @@ use crate::keyspace::{EntryRef, HashedKey};
 use crate::resp::{Args, Reply};
 use options::{OPAQUE_TOO_LONG, Options};
 
-/// An opaque word comes back as it was, if it is no longer than this.
+/// Maximum length of an opaque token, which is echoed in the response.
 const OPAQUE_BYTES_MAX: usize = 32;
 
-/// The whole seconds that a value has left, as `t` gives them.
+/// Returns the remaining TTL in whole seconds, as the `t` flag reports it.
 fn seconds_left(expiry_ms: Option<i64>, now: Now) -> i64 {
     expiry_ms.map_or(-1, |expiry_ms| (expiry_ms - now.unix_ms()).max(0).saturating_add(999) / 1_000)
 }
 
-/// Seconds since the last use of a value, as far as the eviction policy keeps that.
+/// Returns the seconds since the last access, or 0 if the eviction policy does not track that.
 fn idle_s(clock: &AccessClock, entry: &EntryRef<'_>) -> u64 {
     if clock.counts_uses() { 0 } else { clock.idle_ms(entry.access()) / 1_000 }
 }
 
-/// Add a word to the answer's line: a letter, and what it is about.
+/// Appends a flag letter and its numeric value to the response line.
 fn add(reply: &mut Reply, letter: u8, value: impl itoa::Integer) {
     let out = reply.text();
     out.extend_from_slice(&[b' ', letter]);
     out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
 }
 
-/// Add what is answered whether there is a value or not: the key (`k`) and the client's own word (`O`).
+/// Appends a flag that is returned on both hits and misses: the key (`k`) or the opaque token (`O`).
 ///
 /// # Errors
-/// The word is too long.
+/// The opaque token is too long.
 fn echo(reply: &mut Reply, words: Args<'_>, options: &Options, word: &[u8]) -> Result<(), CommandError> {
     match word.first() {
         Some(b'O') if word.len() > OPAQUE_BYTES_MAX => return Err(OPAQUE_TOO_LONG),
@@ -70,7 +71,7 @@ fn echo(reply: &mut Reply, words: Args<'_>, options: &Options, word: &[u8]) -> R
     Ok(())
 }
 
-/// Begin the answer with what became of the request, and answer what is asked in any case.
+/// Writes a response line with only the status code and the echoed flags.
 fn answer_status(
     call: &mut Call<'_>,
     words: Args<'_>,
@@ -83,7 +84,7 @@ fn answer_status(
     Ok(())
 }
 
-/// Answer `c`: the number of the value that a key has.
+/// Appends the `c` flag with the key's CAS token.
 fn add_number(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result<(), CommandError> {
     let number = number(call, key)?;
     add(call.reply, b'c', number);

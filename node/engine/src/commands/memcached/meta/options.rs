@@ -1,10 +1,10 @@
-//! What the words behind a key say.
+//! Parses the flags of meta commands.
 
 use crate::command_table::CommandError;
 use crate::commands::memcached::lifetime::parse_seconds;
 use crate::resp::{Args, parse_u64};
 
-/// Words of a request, its key included.
+/// Maximum number of arguments in a request, including the key.
 const WORDS_MAX: usize = 18;
 
 const TOO_MANY: CommandError = CommandError::text("CLIENT_ERROR options flags are too long");
@@ -14,54 +14,55 @@ const BAD_TOKEN: CommandError = CommandError::text("CLIENT_ERROR bad token in co
 const BAD_FORMAT: CommandError = CommandError::text("CLIENT_ERROR bad command line format");
 const NO_INITIAL: CommandError = CommandError::text("CLIENT_ERROR invalid numeric initial value");
 const NO_DELTA: CommandError = CommandError::text("CLIENT_ERROR invalid numeric delta value");
-/// All that memcached says of a wrong flag of `md` and `ma`.
+/// The only error that memcached returns for an invalid flag of `md` or `ma`.
 pub(super) const BAD_FLAG: CommandError = CommandError::text("CLIENT_ERROR invalid or duplicate flag");
 pub(super) const OPAQUE_TOO_LONG: CommandError = CommandError::text("CLIENT_ERROR opaque token too long");
 
-/// What a request wants, but for what is answered: that is told word by word.
+/// The parsed flags of a meta request. Flags that only add a response field are handled when the response is
+/// written.
 #[derive(Debug, Default)]
 pub(super) struct Options {
-    /// `N`: make a value that lives so long, if there is none.
+    /// `N`: on a miss, create the item with this TTL.
     pub vivify: Option<i64>,
-    /// `T`: let it live so long from now on.
+    /// `T`: set the TTL.
     pub ttl: Option<i64>,
-    /// `R`: have the next value made when this one has no more left.
+    /// `R`: win the right to recompute the value if its remaining TTL is below this.
     pub recache: Option<i64>,
-    /// `C`: only if the value has this number.
+    /// `C`: compare with this CAS token.
     pub number: Option<u64>,
-    /// `E`: the number of the new value.
+    /// `E`: the CAS token to assign to the new value.
     pub new_number: Option<u64>,
-    /// `F`
+    /// `F`: the client flags to store.
     pub client_flags: u32,
-    /// `M`
+    /// `M`: the mode of `ms` or `ma`.
     pub mode: Option<u8>,
-    /// `J`
+    /// `J`: the initial value of a counter created on a miss.
     pub initial: u64,
-    /// `D`
+    /// `D`: the amount to add or subtract.
     pub delta: Option<u64>,
-    /// `h` or `l`: whether and when it was used before.
+    /// `h` or `l`: return whether or when the item was last accessed.
     pub asks_for_use: bool,
-    /// `c`
+    /// `c`: return the CAS token.
     pub asks_for_number: bool,
-    /// `b`
+    /// `b`: the key is base64-encoded.
     pub is_in_base64: bool,
-    /// `v`
+    /// `v`: return the value.
     pub value: bool,
-    /// `q`: what is usual is not answered.
+    /// `q`: quiet mode, which suppresses the response in the common case.
     pub quiet: bool,
-    /// `I`: let it be out of date, or store what may be.
+    /// `I`: mark the item as stale (`md`), or store it as stale if the CAS token is outdated (`ms`).
     pub stale: bool,
-    /// `u`: this is no use of the value.
+    /// `u`: do not count this request as an access.
     pub untouched: bool,
-    /// `x`: remove the value and keep the key.
+    /// `x`: remove the value but keep the key.
     pub without_value: bool,
 }
 
 impl Options {
-    /// Read the words from `first` on.
+    /// Parses the flags starting at index `first`.
     ///
     /// # Errors
-    /// One is unknown, stands twice, or has no number where it should.
+    /// A flag is unknown or repeated, or its numeric argument is invalid.
     pub fn parse(words: Args<'_>, first: usize) -> Result<Self, CommandError> {
         if words.len() > WORDS_MAX {
             return Err(TOO_MANY);

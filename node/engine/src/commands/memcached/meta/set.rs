@@ -1,4 +1,4 @@
-//! ms: store a value.
+//! `ms`: the meta command that stores a value.
 
 use super::options::Options;
 use super::{add, add_number, echo};
@@ -12,11 +12,11 @@ use crate::commands::text::length_of;
 use crate::keyspace::{HashedKey, Item, ItemState, NewExpiry};
 use crate::resp::Args;
 
-/// Where the flags begin: behind key, value and length.
+/// Index of the first flag, after the key, the value and the length.
 const FLAGS: usize = 3;
 const BAD_MODE: CommandError = CommandError::text("CLIENT_ERROR invalid mode for ms M token");
 
-/// ms key length flags*, and the value
+/// ms key length flags*, followed by the value
 pub(in crate::commands::memcached) fn set(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     let options = Options::parse(words, FLAGS)?;
     let key = checked_key(call, 1)?;
@@ -90,13 +90,15 @@ pub(in crate::commands::memcached) fn set(call: &mut Call<'_>, words: Args<'_>) 
     Ok(())
 }
 
-/// Whether this number was given before the value got its own, or would get it now.
+/// Returns whether the given CAS token is older than the item's. An item without a token is compared as if it
+/// got one now.
 fn is_older(call: &mut Call<'_>, number: u64, item: Item) -> bool {
     let own = if item.cas == 0 { call.keys.keyspace.cas_clock.next(call.now.unix_ms()) } else { item.cas };
     0 < number && number < own
 }
 
-/// Store a value that was made while the one that it is to replace was declared to be out of date: so is this one.
+/// Stores a value that was computed while the previous value was being invalidated. The new value is marked
+/// as stale too.
 fn store_stale(
     call: &mut Call<'_>,
     key: &HashedKey<'_>,
