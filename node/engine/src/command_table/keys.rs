@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_count_from_both_ends_and_by_steps() {
+    fn key_ranges_support_negative_end_and_step() {
         const ALL: &[KeySpec] = &[KeySpec::range(1, -1, 1, KeyFlags::RO)];
         const PAIRS: &[KeySpec] = &[KeySpec::range(1, -1, 2, KeyFlags::OW)];
         assert_eq!(keys(ALL, "MGET a b c"), Ok(vec![1, 2, 3]));
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_count_larger_than_the_command_is_invalid() {
+    fn invalid_key_count_is_rejected() {
         const COUNTED: &[KeySpec] = &[KeySpec::counted(1, 2, KeyFlags::OW)];
         assert_eq!(keys(COUNTED, "MSETEX 2 a 1 b 2 EX 5"), Ok(vec![2, 4]));
         for words in ["MSETEX 9 a 1", "MSETEX x a 1", "MSETEX -1 a 1", "MSETEX 9223372036854775807 a 1"] {

@@ -13,8 +13,8 @@ const COMMANDS: [(&str, &str); 6] = [
          arring arscan arseek arset",
     ),
     ("modules", "module|load module|loadex module|unload"),
-    ("debugger of scripts", "script|debug"),
-    ("moves of slots in Redis's way", "cluster|migration cluster|syncslots trimslots"),
+    ("script debugger", "script|debug"),
+    ("support for Redis's slot migration protocol", "cluster|migration cluster|syncslots trimslots"),
     (
         "Sentinel administration",
         "sentinel|config sentinel|debug sentinel|failover sentinel|flushconfig sentinel|info-cache \
@@ -48,7 +48,7 @@ mod tests {
     use crate::commands::registry;
 
     #[test]
-    fn what_is_left_out_is_not_there() {
+    fn unsupported_commands_and_categories_are_not_registered() {
         for spec in registry().all() {
             assert_eq!(left_out(spec.name.as_bytes()), None, "{}", spec.name);
         }
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn subcommands_are_left_out_alone_or_with_their_container() {
+    fn subcommand_is_unsupported_by_its_own_or_its_container_name() {
         for (name, expected) in [
             ("TRIMSLOTS", true),
             ("Cluster|Migration", true),

@@ -47,7 +47,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn clients_get_a_command_by_its_new_name_only_and_others_read_its_own() {
+    fn renamed_command_needs_its_new_name_and_replicates_under_the_original() {
         let mut node = Node::alone();
         let renamed = node.core.server.renamed.insert(Box::default());
         assert!(!renamed.rename(registry(), b"nosuch", b"x"));
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn python_is_asked_by_a_commands_own_name() {
+    fn control_request_uses_the_original_command_name() {
         let mut node = Node::alone();
         let renamed = node.core.server.renamed.insert(Box::default());
         for (command, name) in [("shutdown", "halt"), ("config", "cfg"), ("replicaof", "SHUTDOWN")] {

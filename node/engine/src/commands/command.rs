@@ -125,10 +125,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_row_is_found_by_its_name_in_any_case_and_only_once() {
+    fn command_names_are_unique_and_looked_up_case_insensitively() {
         let mut names = std::collections::HashSet::new();
         for entry in registry().top_level() {
-            assert!(names.insert(entry.spec.name), "{} stands twice", entry.spec.name);
+            assert!(names.insert(entry.spec.name), "{} is registered twice", entry.spec.name);
             let found = registry().find(entry.spec.name.to_ascii_uppercase().as_bytes()).unwrap();
             assert_eq!(found.id, entry.id);
             for subcommand in registry().subcommands(*entry) {
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn functions_have_the_numbers_of_their_commands() {
+    fn handlers_are_indexed_by_registry_id() {
         assert_eq!(rows().count(), registry().all().count());
         for (id, (row, spec)) in rows().zip(registry().all()).enumerate() {
             assert!(std::ptr::eq(&row.spec, spec), "{}", spec.name);

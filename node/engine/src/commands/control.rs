@@ -52,17 +52,17 @@ pub(super) const TABLE: &[Command] = &[
     Command::new("shutdown", -1, Group::Server, shutdown)
         .flags(SHUTDOWN)
         .usage("[[NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] | ABORT]")
-        .about("1.0.0", "End the server, orderly."),
+        .about("1.0.0", "Shut the server down gracefully."),
     Command::new("replicaof", 3, Group::Server, to_python)
         .flags(REPLICAOF)
         .usage("<host port | NO ONE>")
-        .about("5.0.0", "Follow a primary, or nobody any more."),
+        .about("5.0.0", "Replicate from a primary, or stop replicating."),
     Command::new("failover", -1, Group::Server, to_python)
         .flags(Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::STALE))
         .usage("[TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]")
-        .about("6.2.0", "Change roles with a replica, without losing a write."),
+        .about("6.2.0", "Swap roles with a replica without losing writes."),
     Command::new("slaveof", 3, Group::Server, to_python)
         .flags(REPLICAOF)
         .usage("<host port | NO ONE>")
-        .about("1.0.0", "REPLICAOF by its older name."),
+        .about("1.0.0", "Legacy alias of REPLICAOF."),
 ];

@@ -24,7 +24,7 @@ pub enum Outcome {
 
 /// Runs a command's handler and updates the statistics.
 #[inline]
-#[expect(clippy::too_many_arguments, reason = "they are what the two callers have, each its own borrow")]
+#[expect(clippy::too_many_arguments, reason = "both callers hold these as separate borrows")]
 pub fn execute(
     keyspace: &mut Keyspace,
     server: &mut Server,
@@ -41,7 +41,7 @@ pub fn execute(
 
 /// Like [`execute`], but calls `run` instead of the command's own handler.
 #[inline]
-#[expect(clippy::too_many_arguments, reason = "they are what the two callers have, each its own borrow")]
+#[expect(clippy::too_many_arguments, reason = "both callers hold these as separate borrows")]
 pub fn execute_as(
     keyspace: &mut Keyspace,
     server: &mut Server,

@@ -14,7 +14,7 @@ fn help(call: &mut Call<'_>) -> CommandResult {
     let name = name.to_ascii_uppercase();
     let subcommands = registry().subcommands(container);
     call.reply.array(1 + 2 * subcommands.len());
-    call.reply.simple(&format!("{name} <subcommand> [<argument> ...]. The subcommands:"));
+    call.reply.simple(&format!("{name} <subcommand> [<argument> ...]. Available subcommands:"));
     for Entry { spec, .. } in subcommands {
         let line = format!("{} {}", spec.short_name().to_ascii_uppercase(), spec.usage);
         call.reply.simple(line.trim_end());
@@ -27,5 +27,5 @@ fn help(call: &mut Call<'_>) -> CommandResult {
 pub(super) const fn row(name: &'static str, group: Group, since: &'static str) -> Command {
     Command::new(name, 2, group, help)
         .flags(Flags::LOADING.union(Flags::STALE))
-        .about(since, "Return which subcommands there are.")
+        .about(since, "List the available subcommands.")
 }

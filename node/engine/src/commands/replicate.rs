@@ -124,7 +124,7 @@ mod tests {
         spop xackdel xadd xautoclaim xcfgset xclaim xdelex xidmprecord xnack xreadgroup xtrim zinterstore zmpop zunionstore";
 
     #[test]
-    fn every_command_that_writes_has_decided_how_it_is_replicated() {
+    fn every_write_command_is_listed_as_verbatim_or_rewritten() {
         let words = |text: &'static str| text.split_whitespace().collect::<BTreeSet<_>>();
         let (as_they_came, in_other_words) = (words(AS_THEY_CAME), words(IN_OTHER_WORDS));
         assert_eq!(as_they_came.intersection(&in_other_words).next(), None);

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn samples_are_distinct_and_every_number_is_as_likely_as_the_next() {
+    fn samples_are_distinct_sorted_and_uniform() {
         let mut rng = Rng::from_seed(1);
         for (bound, count) in [(1, 0), (1, 1), (10, 2), (10, 5), (10, 10), (40, 3), (40, 30)] {
             let mut hits = vec![0u32; bound];
@@ -80,7 +80,7 @@ mod tests {
             for hits in hits {
                 assert!(
                     (f64::from(hits) - expected).abs() <= 6.0 * expected.sqrt() + 1.0,
-                    "{hits}, not {expected}"
+                    "got {hits} hits, expected about {expected}"
                 );
             }
         }

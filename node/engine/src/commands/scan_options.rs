@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cursors_are_read_as_generously_as_redis_does() {
+    fn cursor_parsing_is_as_lenient_as_in_redis() {
         for (text, cursor) in [
             ("0", 0),
             ("00", 0),

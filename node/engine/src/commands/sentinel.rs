@@ -37,28 +37,33 @@ pub(super) const TABLE: &[Command] = &[Command::container(
     &[
         row("sentinel|ckquorum", 3, ckquorum)
             .usage("master-name")
-            .about("2.8.4", "Tell whether enough hosts are there for a failover."),
+            .about("2.8.4", "Check whether enough hosts are reachable for a failover."),
         row("sentinel|get-master-addr-by-name", 3, ask_python)
             .usage("master-name")
             .about("2.8.4", "Return the address of the primary."),
         row("sentinel|get-primary-addr-by-name", 3, ask_python)
             .usage("primary-name")
-            .about("8.0.0", "Valkey's name of SENTINEL GET-MASTER-ADDR-BY-NAME."),
+            .about("8.0.0", "Valkey's alias of SENTINEL GET-MASTER-ADDR-BY-NAME."),
         help::row("sentinel|help", Group::Sentinel, "6.2.0"),
-        row("sentinel|master", 3, ask_python).usage("master-name").about("2.8.4", "Describe the primary."),
-        row("sentinel|masters", 2, ask_python).about("2.8.4", "Describe the primary by each of its names."),
-        row("sentinel|myid", 2, ask_python).about("6.2.0", "Return the ID of the node that answers."),
-        row("sentinel|primaries", 2, ask_python).about("8.0.0", "Valkey's name of SENTINEL MASTERS."),
+        row("sentinel|master", 3, ask_python)
+            .usage("master-name")
+            .about("2.8.4", "Return the state of the primary."),
+        row("sentinel|masters", 2, ask_python)
+            .about("2.8.4", "Return the state of the primary once for each of its names."),
+        row("sentinel|myid", 2, ask_python).about("6.2.0", "Return the ID of the responding node."),
+        row("sentinel|primaries", 2, ask_python).about("8.0.0", "Valkey's alias of SENTINEL MASTERS."),
         row("sentinel|primary", 3, ask_python)
             .usage("primary-name")
-            .about("8.0.0", "Valkey's name of SENTINEL MASTER."),
-        row("sentinel|replicas", 3, ask_python).usage("master-name").about("5.0.0", "Describe the replicas."),
+            .about("8.0.0", "Valkey's alias of SENTINEL MASTER."),
+        row("sentinel|replicas", 3, ask_python)
+            .usage("master-name")
+            .about("5.0.0", "Return the state of each replica."),
         row("sentinel|sentinels", 3, ask_python)
             .usage("master-name")
-            .about("2.8.4", "Describe the other hosts that answer SENTINEL."),
+            .about("2.8.4", "List the other hosts that serve SENTINEL."),
         row("sentinel|slaves", 3, ask_python)
             .usage("master-name")
-            .about("2.8.0", "The old name of SENTINEL REPLICAS."),
+            .about("2.8.0", "Legacy alias of SENTINEL REPLICAS."),
     ],
 )
-.about("2.8.4", "Tell programs that ask sentinels where the primary is.")];
+.about("2.8.4", "Primary discovery for Sentinel-aware clients.")];

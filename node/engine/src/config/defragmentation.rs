@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_more_is_unused_the_more_time_it_takes() {
+    fn cpu_share_grows_with_fragmentation() {
         let settings = DefragmentationSettings::default();
         let percents = [0, 10, 55, 100, u64::MAX].map(|unused| settings.time_percent(unused));
         assert_eq!(percents, [1, 1, 13, 25, 25]);

@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn inert_values_are_shown_in_their_own_form() {
+    fn inert_values_are_normalized() {
         for (allowed, given, shown) in [
             (Allowed::Flag, "YES", "yes"),
             (Allowed::Words(&["notice", "warning"]), "Warning", "warning"),
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_what_people_can_reach() {
+    fn range_description_omits_integer_type_limits() {
         for (allowed, shown) in [
             (Allowed::Range(0, 65_535), "0 to 65535"),
             (Allowed::Range(-1, i64::MAX), "from -1"),
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_values_are_refused_in_redis_words() {
+    fn invalid_values_are_rejected_with_redis_messages() {
         for (allowed, given, reason) in [
             (Allowed::Flag, "maybe", "argument must be 'yes' or 'no'"),
             (Allowed::Words(&["a", "b"]), "c", "argument(s) must be one of the following: a, b"),

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_sizes_take_decimal_and_binary_units() {
+    fn memory_sizes_accept_decimal_and_binary_units() {
         for (text, bytes) in [
             ("0", 0),
             ("1k", 1_000),
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_share_of_memory_is_a_percentage_or_a_number_of_bytes() {
+    fn memory_share_is_a_percentage_or_a_size() {
         let shown = |text| MemoryShare::parse(text).map(|share| share.to_string());
         assert_eq!((shown("5%"), shown("1mb")), (Ok("5%".to_owned()), Ok("1048576".to_owned())));
         assert_eq!(MemoryShare::Percent(5).of(200), Some(10));
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_sizes_are_shown_in_the_largest_unit_that_fits() {
+    fn memory_sizes_are_formatted_in_the_largest_unit_that_fits() {
         assert_eq!(format_memory(10), "10B");
         assert_eq!(format_memory(1_572_864), "1.50M");
         assert_eq!(format_memory(3 << 40), "3.00T");

@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn every_name_is_there_once_and_shows_a_value_that_it_takes() {
+    fn setting_names_are_unique_and_default_values_round_trip() {
         let mut names = std::collections::HashSet::new();
         let config = Config::default();
         for row in settings() {
@@ -408,14 +408,14 @@ mod tests {
             assert_eq!(row.set(&mut changed, value.as_bytes()), Ok(()), "{}", row.name);
             assert_eq!(row.get(&changed), value, "{}", row.name);
             for name in row.names() {
-                assert!(names.insert(name), "{name} stands twice");
+                assert!(names.insert(name), "{name} is defined twice");
                 assert_eq!(find(name.to_ascii_uppercase().as_bytes()).unwrap().1, name);
             }
         }
     }
 
     #[test]
-    fn a_password_is_any_bytes_and_other_texts_end_at_a_nul() {
+    fn passwords_are_binary_safe_and_other_strings_end_at_nul() {
         let mut config = Config::default();
         let password = b"\0s\xffcret\0".as_slice();
         for name in ["requirepass", "primaryauth", "primaryuser"] {
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn one_wrong_value_changes_nothing() {
+    fn one_invalid_value_rejects_the_whole_change() {
         let mut config = Config::default();
         let error = set(&mut config, &[("maxmemory", "1mb"), ("hz", "abc")]).unwrap_err();
         assert_eq!(
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_looked_at_before_values_and_quoted_as_they_came() {
+    fn names_are_validated_before_values_and_quoted_as_given() {
         let mut config = Config::default();
         let refused = |error: Result<(), String>, text: &str| assert!(error.unwrap_err().contains(text));
         refused(set(&mut config, &[("hz", "abc"), ("No\0such", "1")]), "CONFIG SET - 'No'");
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stays_as_it_is_can_be_set_to_what_it_is() {
+    fn port_and_bind_accept_only_their_current_value() {
         let mut config = Config::default();
         assert_eq!(config.set_at_start([("port", "7000")]), Ok(()));
         assert_eq!(set(&mut config, &[("port", "7000"), ("bind", "")]), Ok(()));
@@ -462,14 +462,14 @@ mod tests {
     }
 
     #[test]
-    fn hidden_settings_are_shown_to_those_who_name_them() {
+    fn hidden_settings_match_only_their_exact_name() {
         let config = Config::default();
         assert_eq!(config.matching(b"use-exit-on-panic").len(), 1);
         assert_eq!(config.matching(b"use-exit-on-*"), []);
     }
 
     #[test]
-    fn an_old_name_is_a_setting_of_its_own_with_the_same_value() {
+    fn alias_is_listed_separately_and_shares_the_value() {
         let mut config = Config::default();
         let both = [("hash-max-ziplist-entries", "5"), ("hash-max-listpack-entries", "6")];
         assert_eq!(set(&mut config, &both), Ok(()));

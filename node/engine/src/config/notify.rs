@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn letters_are_shown_in_redis_order_whatever_order_they_came_in() {
+    fn event_letters_are_formatted_in_redis_order() {
         for (given, shown) in
             [("", ""), ("KEA", "AKE"), ("nmdteKExzhsl$g", "AKEm"), ("Kn$", "$nK"), ("mEx", "xEm")]
         {

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_class_is_changed_by_itself_and_the_others_stay() {
+    fn changing_one_class_keeps_the_other_limits() {
         let limits = OutputLimits::default().changed_by("Replica 1mb 2kb 3").unwrap();
         assert_eq!(limits.text(), "normal 0 0 0 slave 1048576 2048 3 pubsub 33554432 8388608 60");
         assert_eq!(limits.changed_by(""), Ok(limits));

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_lie_between_0_and_100() {
+    fn percentiles_must_be_between_0_and_100() {
         assert_eq!(Percentiles::parse("99.999 1e1 0").unwrap().text(), "99.999 10 0");
         assert_eq!(Percentiles::parse("").unwrap().text(), "");
         for wrong in ["101", "-1", "abc", "nan"] {

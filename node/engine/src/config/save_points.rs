@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn points_are_pairs_of_numbers() {
+    fn save_points_are_parsed_as_pairs_of_numbers() {
         for text in ["", "900 1", "900 1 300 10", "1 0"] {
             assert_eq!(SavePoints::parse(text).unwrap().to_string(), text);
         }
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_point_is_reached_when_both_its_numbers_are() {
+    fn save_point_needs_both_elapsed_time_and_changes() {
         let points = SavePoints::parse("900 1 60 100").unwrap();
         let are_reached = |seconds: u64, changes| points.are_reached(seconds * 1_000_000, changes, 0.0);
         assert!(!are_reached(60, 100) && !are_reached(61, 99));
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_a_host_reach_a_point_one_after_the_other() {
+    fn nodes_on_one_host_stagger_their_saves() {
         for (point, place, milliseconds) in
             [("60 1", 0.5, 67_500), ("3600 1", 0.5, 3_630_000), ("1 1", 0.5, 1_500)]
         {

@@ -82,7 +82,9 @@ impl Functions {
             if let Err(error) = self.load(library) {
                 let (name, reason) =
                     (String::from_utf8_lossy(&library.name), String::from_utf8_lossy(error.as_bytes()));
-                log_lines::add(&format!("the functions of library {name} can't be called: {reason}"));
+                log_lines::add(&format!(
+                    "cannot load library {name}, so its functions are unavailable: {reason}"
+                ));
                 self.loaded.insert(
                     library.name.clone(),
                     Loaded { code: library.code.clone(), functions: Vec::new() },
@@ -113,7 +115,9 @@ impl Functions {
         let machine = match &mut self.machine {
             Some(machine) => machine,
             none => none.insert(Box::new(Machine::for_libraries(LOADING_BYTES_MAX).map_err(|error| {
-                CommandError::new(format!("ERR There is no memory for functions: {error}"))
+                CommandError::new(format!(
+                    "ERR Not enough memory to create the Lua interpreter for functions: {error}"
+                ))
             })?)),
         };
         machine.limit_memory(machine.used_bytes() + LOADING_BYTES_MAX);

@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_line_says_which_library_it_is() {
+    fn shebang_line_names_the_engine_and_library() {
         let code = b"#!lua name=my_lib1\nserver.register_function('f', f)";
         let library = Library::read(code).unwrap();
         assert_eq!(

@@ -139,11 +139,16 @@ impl Scripts {
     /// There is not enough memory to create it.
     pub fn machine(&mut self) -> Result<&mut Machine, CommandError> {
         if self.machine.is_none() {
-            let machine = Machine::new(MEMORY_BYTES_MAX)
-                .map_err(|error| CommandError::new(format!("ERR There is no memory for scripts: {error}")))?;
+            let machine = Machine::new(MEMORY_BYTES_MAX).map_err(|error| {
+                CommandError::new(format!(
+                    "ERR Not enough memory to create the Lua interpreter for scripts: {error}"
+                ))
+            })?;
             self.machine = Some(Box::new(machine));
         }
-        self.machine.as_deref_mut().ok_or(CommandError::text("ERR There is no memory for scripts"))
+        self.machine
+            .as_deref_mut()
+            .ok_or(CommandError::text("ERR Not enough memory to create the Lua interpreter for scripts"))
     }
 
     /// Drops all scripts and the interpreter.

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_stand_in_the_first_line() {
+    fn script_flags_are_parsed_from_the_shebang() {
         let flags = |code: &str| ScriptFlags::of(code.as_bytes()).map_err(|error| error.as_bytes().to_vec());
         assert_eq!(flags("return 1"), Ok(ScriptFlags::SILENT));
         assert_eq!(flags("#!lua\nreturn 1"), Ok(ScriptFlags::empty()));

@@ -25,36 +25,37 @@ const TABLE: &[Command] = &[Command::container(
     &[
         row("acl|cat", -2, ANYBODY, ask::cat)
             .usage("[category]")
-            .about("6.0.0", "Return the categories of commands, or the commands of one."),
+            .about("6.0.0", "List the ACL categories, or the commands in one category."),
         row("acl|deluser", -3, ADMIN, users::deluser)
             .tips(ALL_NODES)
             .usage("username [username ...]")
             .about("6.0.0", "Delete users and close their connections."),
         row("acl|dryrun", -4, ADMIN, ask::dryrun)
             .usage("username command [arg [arg ...]]")
-            .about("7.0.0", "Return whether a user may run a command, which is not run."),
+            .about("7.0.0", "Check whether a user may run a command, without running it."),
         row("acl|genpass", -2, ANYBODY, ask::genpass)
             .usage("[bits]")
-            .about("6.0.0", "Return a random password, of 256 bits if nothing is said."),
+            .about("6.0.0", "Generate a random password (256 bits by default)."),
         row("acl|getuser", 3, ADMIN, users::getuser)
             .usage("username")
-            .about("6.0.0", "Return what a user may do."),
+            .about("6.0.0", "Return a user's flags, password hashes and permissions."),
         help::row("acl|help", Group::Server, "6.0.0"),
         row("acl|list", 2, ADMIN, users::list)
-            .about("6.0.0", "Return all users with their rules, as an ACL file has them."),
-        row("acl|load", 2, ADMIN, file::with_file).about("6.0.0", "Read the users from the ACL file again."),
+            .about("6.0.0", "List all users and their rules in ACL file format."),
+        row("acl|load", 2, ADMIN, file::with_file).about("6.0.0", "Reload the users from the ACL file."),
         row("acl|log", -2, ADMIN, log::log)
             .usage("[count | RESET]")
-            .about("6.0.0", "Return what was refused lately, or forget it."),
+            .about("6.0.0", "Return recently denied commands and failed logins, or clear the log."),
         row("acl|save", 2, ADMIN, file::with_file)
             .tips(ALL_NODES)
             .about("6.0.0", "Write the users to the ACL file."),
         row("acl|setuser", -3, ADMIN, users::setuser)
             .tips(ALL_NODES)
             .usage("username [rule [rule ...]]")
-            .about("6.0.0", "Make or change a user, by all of the rules or none."),
+            .about("6.0.0", "Create or modify a user. The rules are applied atomically."),
         row("acl|users", 2, ADMIN, users::users).about("6.0.0", "Return the names of all users."),
-        row("acl|whoami", 2, ANYBODY, users::whoami).about("6.0.0", "Return which user the client is."),
+        row("acl|whoami", 2, ANYBODY, users::whoami)
+            .about("6.0.0", "Return the user name of this connection."),
     ],
 )
-.about("6.0.0", "Commands about users.")];
+.about("6.0.0", "Manage users and their permissions.")];

@@ -35,7 +35,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_client_says_how_many_replicas_have_to_have_its_writes() {
+    fn client_consistency_sets_the_required_replica_acks() {
         let mut node = Node::alone();
         for (words, expected) in [
             ("CLIENT CONSISTENCY ACKNOWLEDGED 2", Some(2)),

@@ -79,7 +79,7 @@ mod tests {
     const NOT_PLAIN: &str = "cannot contain spaces, newlines or special characters.\r\n";
 
     #[test]
-    fn names_are_printable_words() {
+    fn client_name_must_be_printable_without_spaces() {
         let mut node = Node::alone();
         node.expect(&[
             ("CLIENT GETNAME", "$-1\r\n"),
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_library_is_set_by_name_and_version() {
+    fn setinfo_stores_library_name_and_version() {
         let mut node = Node::alone();
         node.expect(&[
             ("CLIENT SETINFO lib-name x", "+OK\r\n"),

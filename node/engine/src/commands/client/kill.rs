@@ -46,7 +46,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn clients_are_killed_once_and_oneself_only_on_demand() {
+    fn kill_counts_each_client_once_and_skips_the_caller_by_default() {
         let mut node = Node::alone();
         let _sockets = node.connect_others(3);
         node.expect(&[
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn the_old_form_takes_an_address_and_spares_nobody() {
+    fn legacy_kill_takes_an_address_and_can_close_the_caller() {
         let mut node = Node::alone();
         node.expect(&[
             ("CLIENT KILL 127.0.0.1:1", "-ERR No such client\r\n"),

@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_has_the_fields_of_valkey_in_their_order() {
+    fn client_info_has_valkey_fields_in_order() {
         let mut node = Node::alone();
         node.run("CLIENT SETNAME me");
         node.run("SELECT 2");
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_listed_by_age_and_only_those_that_pass_every_filter() {
+    fn client_list_is_sorted_by_id_and_applies_all_filters() {
         let mut node = Node::alone();
         let _sockets = node.connect_others(3);
         node.run("CLIENT SETNAME me");
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_that_make_no_sense_are_refused_in_the_words_of_valkey() {
+    fn invalid_filters_return_valkey_errors() {
         Node::alone().expect(&[
             ("CLIENT LIST ID", "-ERR syntax error\r\n"),
             ("CLIENT LIST ID x", "-ERR syntax error\r\n"),

@@ -50,65 +50,73 @@ const TABLE: &[Command] = &[Command::container(
     &[
         row("client|caching", 3, caching, BUSY)
             .usage("<YES | NO>")
-            .about("6.0.0", "Say whether the next command's keys are to be tracked."),
-        row("client|capa", -3, capa, BUSY)
-            .usage("capability [capability ...]")
-            .about("8.0.0", "Return what this client can do: REDIRECT, follow a primary to another node."),
+            .about("6.0.0", "Enable or disable key tracking for the next command."),
+        row("client|capa", -3, capa, BUSY).usage("capability [capability ...]").about(
+            "8.0.0",
+            "Declare client capabilities. REDIRECT means that the client follows redirects to the \
+                 primary.",
+        ),
         row("client|consistency", -3, consistency, NO_MULTI)
             .usage("<EVENTUAL | ACKNOWLEDGED [numreplicas] | DEFAULT>")
-            .about("7.2.0", "Answer this client's writes at once, or when replicas have them."),
+            .about(
+                "7.2.0",
+                "Choose whether replies to this client's writes wait for replica acknowledgements.",
+            ),
         row("client|getname", 2, getname, BUSY).about("2.6.9", "Return this connection's name."),
-        row("client|getredir", 2, getredir, BUSY)
-            .about("6.0.0", "Return which client this one's tracking messages go to."),
+        row("client|getredir", 2, getredir, BUSY).about(
+            "6.0.0",
+            "Return the id of the client that receives this connection's invalidation messages.",
+        ),
         help::row("client|help", Group::Connection, "5.0.0"),
-        row("client|id", 2, id, BUSY).about("5.0.0", "Return this connection's number."),
+        row("client|id", 2, id, BUSY).about("5.0.0", "Return this connection's id."),
         row("client|import-source", 3, import_source, ALWAYS)
             .usage("<ON | OFF>")
-            .about("8.1.0", "Say that this client imports data; the server has to be in import mode."),
+            .about("8.1.0", "Mark this connection as a data import source. Requires import mode."),
         row("client|info", 2, info, ALWAYS)
             .tips(CHANGING)
-            .about("6.2.0", "Describe this connection in a line."),
-        row("client|kill", -3, kill, ADMIN)
-            .usage("<ip:port | filter value [filter value ...]>")
-            .about("2.4.0", "Close connections; filters as for LIST, but this one is left out."),
+            .about("6.2.0", "Return this connection's CLIENT LIST line."),
+        row("client|kill", -3, kill, ADMIN).usage("<ip:port | filter value [filter value ...]>").about(
+            "2.4.0",
+            "Close connections that match CLIENT LIST filters. Skips this connection by default.",
+        ),
         row("client|list", -2, list, ADMIN)
             .tips(CHANGING)
             .usage(LIST_USAGE)
-            .about("2.4.0", "Describe connections, a line each."),
+            .about("2.4.0", "List client connections, one per line."),
         row("client|no-evict", 3, no_evict, ADMIN.union(Flags::ALLOW_BUSY))
             .usage("<ON | OFF>")
-            .about("7.0.0", "Keep this client connected when clients take too much memory."),
+            .about("7.0.0", "Exempt this connection from client eviction."),
         row("client|no-touch", 3, no_touch, BUSY)
             .usage("<ON | OFF>")
-            .about("7.2.0", "Let this client's commands leave no trace on when keys were last used."),
+            .about("7.2.0", "Stop this connection's commands from updating the LRU and LFU data of keys."),
         row("client|pause", -3, pause, ADMIN)
             .usage("timeout [WRITE | ALL]")
-            .about("3.0.0", "Let all clients' commands wait, or those that write."),
+            .about("3.0.0", "Pause all commands, or only writes, for all clients."),
         row("client|reply", 3, reply, NO_MULTI)
             .usage("<ON | OFF | SKIP>")
-            .about("3.2.0", "Answer this client's commands, leave all replies out, or only the next."),
+            .about("3.2.0", "Turn replies on or off, or skip the next reply."),
         row("client|setinfo", 4, setinfo, BUSY)
             .tips(ALL_NODES)
             .usage("<LIB-NAME libname | LIB-VER libver>")
-            .about("7.2.0", "Return which library this client uses."),
+            .about("7.2.0", "Set the name or version of this connection's client library."),
         row("client|setname", 3, setname, BUSY)
             .tips(ALL_NODES)
             .usage("connection-name")
-            .about("2.6.9", "Name this connection."),
+            .about("2.6.9", "Set this connection's name."),
         row("client|tracking", -3, tracking, ALWAYS)
             .usage(
                 "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] \
                  [OPTOUT] [NOLOOP]",
             )
-            .about("6.0.0", "Have messages sent when keys change that this client has read."),
+            .about("6.0.0", "Turn invalidation messages for client-side caching on or off."),
         row("client|trackinginfo", 2, trackinginfo, ALWAYS)
-            .about("6.2.0", "Return how keys are tracked for this client."),
+            .about("6.2.0", "Return this connection's key tracking settings."),
         row("client|unblock", -3, unblock, ADMIN)
             .usage("client-id [TIMEOUT | ERROR]")
-            .about("5.0.0", "Let a client go on that waits in a blocking command."),
+            .about("5.0.0", "Unblock a client that is waiting in a blocking command."),
         row("client|unixsocket", 2, unixsocket, BUSY)
-            .about("7.2.0", "Return the Unix socket by which this client reaches the server without TCP."),
-        row("client|unpause", 2, unpause, ADMIN).about("6.2.0", "End CLIENT PAUSE."),
+            .about("7.2.0", "Return the Unix socket that this client can use instead of TCP."),
+        row("client|unpause", 2, unpause, ADMIN).about("6.2.0", "Resume clients paused by CLIENT PAUSE."),
     ],
 )
-.about("2.4.0", "Commands about connections.")];
+.about("2.4.0", "Inspect and manage client connections.")];

@@ -70,7 +70,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn replies_are_left_out_as_asked_for() {
+    fn client_reply_off_and_skip_suppress_replies() {
         let mut node = Node::alone();
         node.expect(&[
             ("CLIENT REPLY SKIP", ""),
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn switches_are_on_or_off() {
+    fn on_off_subcommands_set_and_clear_session_flags() {
         let mut node = Node::alone();
         node.expect(&[
             ("CLIENT NO-EVICT ON", "+OK\r\n"),

@@ -45,7 +45,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn only_clients_on_this_machine_hear_of_the_socket() {
+    fn unix_socket_is_reported_only_to_local_clients() {
         let mut node = Node::alone();
         assert_eq!(node.run("CLIENT UNIXSOCKET"), "$-1\r\n");
         node.core.server.config.unixsocket = "/tmp/a.sock".to_owned();
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_came_over_a_unix_socket_is_sent_to_no_path() {
+    fn local_host_is_empty_for_a_unix_socket_client() {
         let mut node = Node::alone();
         assert_eq!(node.session.local_host(), "127.0.0.1");
         node.session.local_address = "/tmp/a.sock:0".to_owned();
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn each_port_has_a_socket_of_its_own() {
+    fn plain_port_reports_its_own_unix_socket() {
         let mut node = Node::alone();
         node.core.server.config.unixsocket = "/tmp/a.sock".to_owned();
         node.session.flags.insert(SessionFlags::PLAIN_PORT);

@@ -65,7 +65,7 @@ mod tests {
     use crate::testing::{Host, Node};
 
     #[test]
-    fn while_clients_are_paused_they_count_as_blocked_and_nothing_is_removed() {
+    fn paused_clients_count_as_blocked_and_expiry_is_suspended() {
         let mut host = Host::alone();
         let (mut asking, mut writer) = (host.connect(), host.connect());
         host.run(&mut asking, "SET k v PX 1");
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_of_writes_holds_back_what_may_change_something() {
+    fn pause_write_blocks_only_writes_and_pause_all_blocks_reads_too() {
         let mut node = Node::alone();
         node.expect(&[("CLIENT PAUSE 100 write", "+OK\r\n"), ("GET k", "$-1\r\n"), ("SET k v", "")]);
         assert_eq!(node.session.waiting, Waiting::Pause);
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_ends_in_time_when_the_clock_is_set_back_or_forward() {
+    fn pause_duration_is_unaffected_by_wall_clock_jumps() {
         for hours in [-1, 1] {
             let mut node = Node::alone();
             node.expect(&[("SET k v", "+OK\r\n"), ("CLIENT PAUSE 100", "+OK\r\n")]);
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longer_and_stricter_pause_holds() {
+    fn overlapping_pauses_keep_the_longer_timeout_and_stricter_mode() {
         let mut node = Node::alone();
         let start_us = node.core.server.now.monotonic_us;
         let until =
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn timeouts_and_reasons_that_make_no_sense_are_refused() {
+    fn invalid_pause_and_unblock_arguments_are_rejected() {
         Node::alone().expect(&[
             ("CLIENT PAUSE x", "-ERR timeout is not an integer or out of range\r\n"),
             ("CLIENT PAUSE -1", "-ERR timeout is negative\r\n"),

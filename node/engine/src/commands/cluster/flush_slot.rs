@@ -54,14 +54,14 @@ fn remove_some(call: &mut Call<'_>, slot: SlotIndex) -> bool {
 pub(super) const ROW: Command = row("cluster|flushslot", -3, flushslot, FLAGS)
     .with_categories(Category::KEYSPACE)
     .usage("slot [ASYNC | SYNC]")
-    .about("9.0.0", "Remove all keys of a slot.");
+    .about("9.0.0", "Delete all keys in a slot.");
 
 #[cfg(test)]
 mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_slot_is_emptied_and_no_other() {
+    fn flushslot_empties_only_the_given_slot() {
         let mut node = Node::member();
         for name in (0..2_500).map(|number| format!("{{a}}{number}")).chain(["b".to_owned()]) {
             let key = node.core.keyspace.hash_key(name.as_bytes());

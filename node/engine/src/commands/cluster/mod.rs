@@ -47,58 +47,59 @@ const TABLE: &[Command] = &[Command::container(
     &[
         row("cluster|addslots", -3, ask_python, CHANGES)
             .usage("slot [slot ...]")
-            .about("3.0.0", "Give slots to this node."),
+            .about("3.0.0", "Assign slots to this node."),
         row("cluster|addslotsrange", -4, ask_python, CHANGES)
             .usage("start-slot end-slot [start-slot end-slot ...]")
-            .about("7.0.0", "Give ranges of slots to this node."),
+            .about("7.0.0", "Assign slot ranges to this node."),
         row("cluster|bumpepoch", 2, ask_python, CHANGES)
             .tips(CHANGING)
             .about("3.0.0", "Give this node a new config epoch."),
         row("cluster|cancelslotmigrations", 2, ask_python, CHANGES)
-            .about("9.0.0", "End the migrations of slots from this node."),
+            .about("9.0.0", "Cancel this node's outgoing slot migrations."),
         row("cluster|count-failure-reports", 3, ask_python, ADMIN)
             .tips(CHANGING)
             .usage("node-id")
             .about("3.0.0", "Return how many nodes report a node as failing."),
         row("cluster|countkeysinslot", 3, countkeysinslot, Flags::STALE.union(Flags::READS_DATA))
             .usage("slot")
-            .about("3.0.0", "Return how many keys of a slot this node holds."),
+            .about("3.0.0", "Return the number of keys that this node holds in a slot."),
         row("cluster|delslots", -3, ask_python, CHANGES)
             .usage("slot [slot ...]")
-            .about("3.0.0", "Take slots from this node."),
+            .about("3.0.0", "Unassign slots from this node."),
         row("cluster|delslotsrange", -4, ask_python, CHANGES)
             .usage("start-slot end-slot [start-slot end-slot ...]")
-            .about("7.0.0", "Take ranges of slots from this node."),
+            .about("7.0.0", "Unassign slot ranges from this node."),
         row("cluster|failover", -2, ask_python, CHANGES)
             .usage("[FORCE | TAKEOVER]")
-            .about("3.0.0", "Let this replica take over from its primary."),
+            .about("3.0.0", "Promote this replica to replace its primary."),
         flush_slot::ROW,
-        row("cluster|flushslots", 2, ask_python, CHANGES).about("3.0.0", "Take all slots from this node."),
+        row("cluster|flushslots", 2, ask_python, CHANGES)
+            .about("3.0.0", "Unassign all slots from this node."),
         row("cluster|forget", 3, ask_python, CHANGES)
             .usage("node-id")
             .about("3.0.0", "Remove a node from the cluster."),
         row("cluster|getkeysinslot", 4, getkeysinslot, Flags::STALE.union(Flags::READS_DATA))
             .tips(CHANGING)
             .usage("slot count")
-            .about("3.0.0", "List some keys of a slot."),
+            .about("3.0.0", "List up to count keys in a slot."),
         row("cluster|getslotmigrations", 2, ask_python, CHANGES)
-            .about("9.0.0", "List the migrations of slots that this node takes part in, or has lately."),
+            .about("9.0.0", "List this node's current and recent slot migrations."),
         help::row("cluster|help", Group::Cluster, "5.0.0"),
         row("cluster|importlink", -3, import::importlink, CHANGES.union(Flags::NOSCRIPT))
             .usage("<number | SLOTS bitmap | USED IDLE|FREQ value key [value key ...] | MARK number>")
-            .about("9.0.0", "Send slots to a node that is to have them; for nodes only."),
+            .about("9.0.0", "Internal: transfer slots to the node that is importing them."),
         row("cluster|info", 2, ask_python, ALWAYS)
             .tips(CHANGING)
             .about("3.0.0", "Return the state of the cluster."),
         row("cluster|keyslot", 3, keyslot, Flags::STALE)
             .usage("key")
-            .about("3.0.0", "Return the slot of a key."),
+            .about("3.0.0", "Return the hash slot of a key."),
         row("cluster|links", 2, ask_python, Flags::STALE)
             .tips(CHANGING)
             .about("7.0.0", "List the connections between nodes."),
         row("cluster|meet", -4, ask_python, CHANGES)
             .usage("ip port [cluster-bus-port]")
-            .about("3.0.0", "Bring another node into the cluster."),
+            .about("3.0.0", "Add another node to the cluster."),
         row("cluster|migrateslots", -4, ask_python, CHANGES)
             .usage(
                 "SLOTSRANGE start-slot end-slot [start-slot end-slot ...] NODE node-id \
@@ -111,7 +112,7 @@ const TABLE: &[Command] = &[Command::container(
             .about("7.2.0", "Return the id of this node's shard."),
         row("cluster|nodes", 2, ask_python, ALWAYS)
             .tips(CHANGING)
-            .about("3.0.0", "List the nodes, a line each."),
+            .about("3.0.0", "List the cluster's nodes, one per line."),
         row("cluster|replicas", 3, ask_python, ADMIN)
             .tips(CHANGING)
             .usage("node-id")
@@ -121,28 +122,29 @@ const TABLE: &[Command] = &[Command::container(
             .about("3.0.0", "Make this node a replica."),
         row("cluster|reset", -2, ask_python, RESET)
             .usage("[HARD | SOFT]")
-            .about("3.0.0", "Let this node forget its cluster."),
-        row("cluster|saveconfig", 2, ask_python, CHANGES).about("3.0.0", "Have the cluster's state on disk."),
+            .about("3.0.0", "Clear this node's cluster state."),
+        row("cluster|saveconfig", 2, ask_python, CHANGES)
+            .about("3.0.0", "Persist the cluster state to disk."),
         row("cluster|set-config-epoch", 3, ask_python, CHANGES)
             .usage("config-epoch")
             .about("3.0.0", "Set this node's config epoch."),
         row("cluster|setslot", -4, ask_python, CHANGES)
             .usage("slot <IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE> [TIMEOUT timeout]")
-            .about("3.0.0", "Move a slot by hand."),
+            .about("3.0.0", "Change a slot's owner or migration state manually."),
         row("cluster|shards", 2, ask_python, ALWAYS)
             .tips(CHANGING)
             .about("7.0.0", "List the shards with their slots and nodes."),
         row("cluster|slaves", 3, ask_python, ADMIN)
             .tips(CHANGING)
             .usage("node-id")
-            .about("3.0.0", "The old name of CLUSTER REPLICAS."),
+            .about("3.0.0", "Legacy alias of CLUSTER REPLICAS."),
         slot_stats::ROW,
         row("cluster|slots", 2, ask_python, ALWAYS)
             .tips(CHANGING)
-            .about("3.0.0", "List ranges of slots with the nodes that serve them."),
+            .about("3.0.0", "List slot ranges and the nodes that serve them."),
     ],
 )
-.about("3.0.0", "Commands about the cluster.")];
+.about("3.0.0", "Inspect and manage the cluster.")];
 
 #[cfg(test)]
 mod tests {
@@ -150,7 +152,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn commands_about_members_wait_for_python_in_a_cluster_only() {
+    fn membership_subcommands_are_forwarded_to_python_only_in_cluster_mode() {
         let mut node = Node::member();
         assert_eq!(node.run("cluster nodes"), "");
         let requests = node.core.server.control.take_outgoing();

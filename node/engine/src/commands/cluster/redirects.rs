@@ -31,10 +31,10 @@ fn asking(call: &mut Call<'_>) -> CommandResult {
 pub(super) const TABLE: &[Command] = &[
     row("readonly", 1, readonly, ALWAYS.union(Flags::FAST))
         .with_categories(Category::CONNECTION)
-        .about("3.0.0", "Let a replica answer this connection's reads."),
+        .about("3.0.0", "Allow this connection to read from a replica."),
     row("readwrite", 1, readwrite, ALWAYS.union(Flags::FAST))
         .with_categories(Category::CONNECTION)
-        .about("3.0.0", "Take READONLY back."),
+        .about("3.0.0", "Turn off READONLY for this connection."),
     row("asking", 1, asking, Flags::FAST)
         .with_categories(Category::CONNECTION)
         .about("3.0.0", "Let the next command use a slot that is being imported."),
@@ -46,7 +46,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn asking_lasts_for_one_command() {
+    fn asking_applies_to_the_next_command_only() {
         let mut node = Node::member();
         node.run("ASKING");
         assert!(node.session.flags.contains(SessionFlags::ASKING));

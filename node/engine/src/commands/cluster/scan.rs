@@ -119,7 +119,10 @@ pub(super) const TABLE: &[Command] = &[Command::new("clusterscan", -2, Group::Cl
     .first_key_varies()
     .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
     .usage("cursor [MATCH match-pattern] [COUNT count] [TYPE type] [SLOT slot]")
-    .about("9.1.0", "List some keys of the cluster, and a cursor to go on from, maybe at another node.")];
+    .about(
+        "9.1.0",
+        "Iterate over the keys of the whole cluster. The returned cursor may route to another node.",
+    )];
 
 #[cfg(test)]
 mod tests {
@@ -141,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_meets_every_key_and_ends() {
+    fn scan_returns_every_key_and_terminates() {
         let mut node = node();
         let keys: Vec<String> = (0..300).map(|number| format!("{{{}}}{number}", number % 7)).collect();
         for key in &keys {
@@ -166,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn cursors_lead_to_slots_and_patterns_leave_slots_out() {
+    fn cursor_routes_to_its_slot_and_hash_tag_patterns_skip_other_slots() {
         let mut node = node();
         node.run("SET {a}1 v");
         node.expect(&[

@@ -97,14 +97,14 @@ fn limit_of(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
 pub(super) const ROW: Command = row("cluster|slot-stats", -4, slot_stats, ALWAYS)
     .tips(&["nondeterministic_output", "request_policy:all_shards"])
     .usage("<SLOTSRANGE start-slot end-slot | ORDERBY metric [LIMIT limit] [ASC | DESC]>")
-    .about("8.0.0", "Return how many keys the slots of this node's shard have.");
+    .about("8.0.0", "Return the key count of each slot in this node's shard.");
 
 #[cfg(test)]
 mod tests {
     use crate::testing::Host;
 
     #[test]
-    fn slots_are_listed_by_number_or_by_their_keys() {
+    fn slot_stats_selects_by_range_or_orders_by_key_count() {
         let mut host = Host::member(8_000);
         let mut wire = host.connect();
         host.run(&mut wire, "MSET {b}1 v {b}2 v\nSET {c}1 v");

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_slot_has_a_tag_that_lies_in_it() {
+    fn every_slot_tag_hashes_to_its_slot() {
         for slot in SlotIndex::all() {
             assert_eq!(key_slot(format!("x{{{}}}y", slot_tag(slot)).as_bytes()), slot);
         }

@@ -45,7 +45,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn slots_are_counted_and_listed() {
+    fn keys_in_a_slot_are_counted_and_listed() {
         let mut node = Node::member();
         let key = node.core.keyspace.hash_key(b"a");
         node.core.keyspace.database_mut(0).append(&key, b"v");

@@ -206,11 +206,11 @@ pub(super) const TABLE: &[Command] = &[
     Command::new("auth", -2, Group::Connection, auth)
         .flags(BEFORE_AUTH)
         .usage("[username] password")
-        .about("1.0.0", "Say the password."),
+        .about("1.0.0", "Log in with a password and an optional user name."),
     Command::new("hello", -1, Group::Connection, hello)
         .flags(BEFORE_AUTH)
         .usage("[protover [AUTH username password] [SETNAME clientname]]")
-        .about("6.0.0", "Choose the protocol version and say who the client is."),
+        .about("6.0.0", "Select the protocol version, and optionally log in and name the connection."),
 ];
 
 #[cfg(test)]
@@ -218,7 +218,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn hello_names_the_zone_if_the_node_has_one() {
+    fn hello_reports_the_availability_zone_if_set() {
         let mut node = Node::alone();
         assert!(node.run("HELLO 2").starts_with("*14\r\n"));
         node.run("CONFIG SET availability-zone here");
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn hello_answers_in_the_protocol_it_chooses() {
+    fn hello_replies_in_the_selected_protocol() {
         let mut node = Node::alone();
         let reply = node.run("HELLO 3");
         assert!(reply.starts_with("%7\r\n$6\r\nserver\r\n"), "{reply}");
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn hello_changes_nothing_unless_all_of_it_is_right() {
+    fn failed_hello_has_no_side_effects() {
         let mut node = Node::alone();
         node.expect(&[
             ("HELLO 4", "-NOPROTO unsupported protocol version\r\n"),
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn without_the_password_nothing_but_the_way_in_is_served() {
+    fn unauthenticated_client_gets_noauth_until_it_logs_in() {
         let mut node = guarded();
         for words in ["PING", "NOSUCH", "GET", "CLIENT NOSUCH", "CLIENT ID"] {
             assert_eq!(node.run(words), "-NOAUTH Authentication required.\r\n", "{words}");
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_of_the_cluster_proves_itself_by_one_challenge_that_counts_once() {
+    fn internal_auth_challenge_is_fresh_and_single_use() {
         let ours = "0".repeat(64);
         let challenge = [&b"AUTH"[..], b"internal connection", b"CHALLENGE", ours.as_bytes()];
         let proof = [&b"AUTH"[..], b"internal connection", b"PROOF", ours.as_bytes()];
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn the_secret_is_changed_by_who_knows_it_and_the_one_before_counts_until_then() {
+    fn only_an_authenticated_member_can_rotate_the_cluster_secret() {
         let mut node = Node::member();
         node.core.server.access.internal_secret = b"new\nold".to_vec();
         let change = [&b"AUTH"[..], b"internal connection", b"SECRET", b"next"];
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_that_is_taken_away_is_no_longer_asked_for() {
+    fn removing_requirepass_lifts_the_authentication_requirement() {
         let mut node = guarded();
         node.core.server.config.requirepass.clear();
         let server = &mut node.core.server;

@@ -46,6 +46,6 @@ pub(super) const TABLE: &[Command] = &[
     row("ping", -1, ping, Flags::FAST)
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .usage("[message]")
-        .about("1.0.0", "Answer, as a sign of life."),
-    row("echo", 2, echo, ALWAYS).usage("message").about("1.0.0", "Answer with the argument."),
+        .about("1.0.0", "Check that the server responds. Returns PONG or the message."),
+    row("echo", 2, echo, ALWAYS).usage("message").about("1.0.0", "Return the message unchanged."),
 ];

@@ -31,7 +31,7 @@ fn quit(call: &mut Call<'_>) -> CommandResult {
 }
 
 pub(super) const TABLE: &[Command] = &[
-    row("reset", 1, reset, BEFORE_AUTH).about("6.2.0", "Make the connection as it was when it was new."),
+    row("reset", 1, reset, BEFORE_AUTH).about("6.2.0", "Restore the connection to its initial state."),
     row("quit", -1, quit, BEFORE_AUTH).about("1.0.0", "Close the connection."),
 ];
 
@@ -42,7 +42,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn reset_forgets_all_but_what_the_client_can_do() {
+    fn reset_clears_session_state_but_keeps_capabilities_and_library_name() {
         let mut node = Node::alone();
         node.protocol = Protocol::Resp3;
         for words in [
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn quit_takes_any_arguments_and_closes_after_its_reply() {
+    fn quit_ignores_arguments_and_closes_after_replying() {
         let mut node = Node::alone();
         node.expect(&[("QUIT now please", "+OK\r\n")]);
         assert!(node.session.flags.contains(SessionFlags::CLOSE_AFTER_REPLY));

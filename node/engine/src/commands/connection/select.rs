@@ -15,14 +15,14 @@ fn select(call: &mut Call<'_>) -> CommandResult {
 
 pub(super) const TABLE: &[Command] = &[row("select", 2, select, ALWAYS.union(Flags::ALLOW_BUSY))
     .usage("index")
-    .about("1.0.0", "Choose the database.")];
+    .about("1.0.0", "Switch this connection to another database.")];
 
 #[cfg(test)]
 mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_database_is_selected_by_its_number() {
+    fn select_switches_database_and_validates_the_index() {
         let mut node = Node::alone();
         node.expect(&[
             ("SELECT 15", "+OK\r\n"),
@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn databases_have_high_numbers_where_settings_allow_them() {
+    fn high_database_indexes_work_when_configured() {
         let mut node = Node::alone();
         node.core.keyspace = crate::keyspace::Keyspace::new([1, 2, 3, 4], 65_536);
         node.expect(&[

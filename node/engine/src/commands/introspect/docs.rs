@@ -51,7 +51,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn docs_name_what_is_known_and_pass_over_what_is_not() {
+    fn command_docs_skips_unknown_commands() {
         let mut node = Node::alone();
         node.protocol = Protocol::Resp3;
         let reply = node.run("COMMAND DOCS nosuch dbsize object|freq");

@@ -56,7 +56,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn keys_are_found_only_of_commands_that_could_be_run() {
+    fn getkeys_returns_keys_of_valid_commands_and_rejects_invalid_ones() {
         Node::alone().expect(&[
             ("COMMAND GETKEYS MSET a 1 b 2", "*2\r\n$1\r\na\r\n$1\r\nb\r\n"),
             ("COMMAND GETKEYS OBJECT ENCODING k", "*1\r\n$1\r\nk\r\n"),
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_of_a_key_depend_on_the_options_of_set() {
+    fn set_key_flags_depend_on_its_options() {
         let mut node = Node::alone();
         let flags_of = |node: &mut Node, words: &str| node.run(&format!("COMMAND GETKEYSANDFLAGS {words}"));
         assert_eq!(flags_of(&mut node, "SET k v"), "*1\r\n*2\r\n$1\r\nk\r\n*2\r\n+OW\r\n+update\r\n");

@@ -126,7 +126,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_row_has_sets_and_maps_in_resp3() {
+    fn command_info_uses_sets_and_maps_in_resp3() {
         let mut node = Node::alone();
         node.protocol = Protocol::Resp3;
         let expected = "*2\r\n*10\r\n$3\r\nget\r\n:2\r\n~2\r\n+readonly\r\n+fast\r\n:1\r\n:1\r\n:1\r\n\
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_behind_a_count_are_movable_and_have_no_fixed_range() {
+    fn numkeys_command_has_movablekeys_and_no_legacy_range() {
         let reply = Node::alone().run("COMMAND INFO msetex");
         assert!(reply.contains("+movablekeys\r\n:0\r\n:0\r\n:0\r\n"), "{reply}");
     }

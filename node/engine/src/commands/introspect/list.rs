@@ -66,7 +66,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn list_filters_by_pattern_and_category_with_subcommands() {
+    fn command_list_includes_subcommands_and_filters_by_pattern_or_category() {
         let mut node = Node::alone();
         let all = node.run("COMMAND LIST");
         assert!(all.contains("$7\r\ncommand\r\n") && all.contains("$12\r\ncommand|list\r\n"));

@@ -45,22 +45,19 @@ const TABLE: &[Command] = &[
         "command",
         Group::Server,
         &[
-            row("command|count", 2, "2.8.13", count).about("2.8.13", "Count the commands."),
+            row("command|count", 2, "2.8.13", count).about("2.8.13", "Return the number of commands."),
             row("command|docs", -2, "7.0.0", docs)
                 .tips(ORDER)
                 .usage("[command-name [command-name ...]]")
-                .about(
-                    "7.0.0",
-                    "Return what commands are for and which arguments they take; all, if none is named.",
-                ),
+                .about("7.0.0", "Return the summaries and arguments of the given commands (all by default)."),
             row("command|getkeys", -3, "2.8.13", getkeys)
                 .usage("command [arg [arg ...]]")
-                .about("2.8.13", "Return which arguments of a whole command are keys."),
+                .about("2.8.13", "Return the keys that a given command line would access."),
             row("command|getkeysandflags", -3, "7.0.0", getkeysandflags)
                 .usage("command [arg [arg ...]]")
                 .about(
                     "7.0.0",
-                    "Return which arguments of a whole command are keys, and what becomes of each.",
+                    "Return the keys that a given command line would access, with their access flags.",
                 ),
             help::row("command|help", Group::Server, "5.0.0").with_categories(Category::CONNECTION),
             row("command|info", -2, "2.8.13", info)
@@ -68,19 +65,20 @@ const TABLE: &[Command] = &[
                 .usage("[command-name [command-name ...]]")
                 .about(
                     "2.8.13",
-                    "Return arity, flags, categories and keys of commands; of all, if none is named.",
+                    "Return the arity, flags, ACL categories and key positions of the given commands \
+                         (all by default).",
                 ),
             row("command|list", -2, "7.0.0", list)
                 .tips(ORDER)
                 .usage("[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]")
-                .about("7.0.0", "List the names of commands."),
+                .about("7.0.0", "List command names, optionally filtered."),
         ],
     )
     .alone(command)
     .flags(ALWAYS)
     .with_categories(Category::CONNECTION)
     .tips(ORDER)
-    .about("2.8.13", "Return everything that the command table holds."),
+    .about("2.8.13", "Return the metadata of every command."),
     Command::container(
         "module",
         Group::Server,
@@ -88,9 +86,9 @@ const TABLE: &[Command] = &[
             Command::new("module|list", 2, Group::Server, module_list)
                 .flags(Flags::ADMIN.union(Flags::NOSCRIPT))
                 .tips(ORDER)
-                .about("4.0.0", "List the loaded modules; there are none."),
+                .about("4.0.0", "List the loaded modules (always empty)."),
             help::row("module|help", Group::Server, "5.0.0"),
         ],
     )
-    .about("4.0.0", "Commands about modules, which pycluster does not load."),
+    .about("4.0.0", "Module commands. pycluster does not support loading modules."),
 ];

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_usage_line_taken_apart_can_be_put_together_again() {
+    fn usage_line_round_trips_through_the_parser() {
         for usage in [
             "",
             "key value [NX | XX | IFEQ comparison-value] [GET] [EX seconds | PX milliseconds | KEEPTTL]",
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_belongs_to_the_value_or_block_behind_it() {
+    fn keyword_attaches_to_the_following_value_or_block() {
         let arguments = parse("[COUNT count] [LIMIT offset count] GET pattern [GET pattern ...]");
         assert_eq!(arguments.len(), 3);
         assert_eq!((arguments[0].token, &arguments[0].kind), (Some("COUNT"), &Kind::Value("count")));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn every_row_has_a_usage_line_that_can_be_taken_apart() {
+    fn every_command_usage_line_round_trips() {
         for spec in crate::commands::registry().all() {
             assert_eq!(shown(&parse(spec.usage), " "), spec.usage, "{}", spec.name);
         }

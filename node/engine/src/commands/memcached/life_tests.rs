@@ -68,7 +68,7 @@ fn start(directory: &Scratch, number: u64, has_data: bool) -> Node {
     node.core.server.config.dir = directory.path().display().to_string();
     node.core.keyspace.cas_clock = CasClock::new(number << 10);
     if has_data {
-        load_now(&mut node.core.keyspace, &mut node.core.server).expect("it was saved");
+        load_now(&mut node.core.keyspace, &mut node.core.server).expect("the saved dump should load");
     }
     node
 }
@@ -199,7 +199,8 @@ impl World {
             20 => self.now_ms += self.rng.below(3_000) as i64,
             21 => self.replicate(),
             22 => {
-                save_now(&mut self.primary.core.keyspace, &mut self.primary.core.server).expect("a dump");
+                save_now(&mut self.primary.core.keyspace, &mut self.primary.core.server)
+                    .expect("the save should succeed");
                 self.saved = Some(self.twin.clone());
             }
             _ => self.lose_primary(),
@@ -229,9 +230,14 @@ impl World {
         let number = if is_meta { line.split([' ', 'c']).nth(2) } else { line.split(' ').nth(4) };
         assert_eq!(number.is_some(), found.is_some(), "{}", self.story());
         if let (Some(number), Some(Value { version, .. })) = (number, found) {
-            let number = number.parse().expect("a number");
+            let number = number.parse().expect("the CAS token should be numeric");
             let first = *self.given.entry(number).or_insert(version);
-            assert_eq!(first, version, "{number} was given for another value\n{}", self.story());
+            assert_eq!(
+                first,
+                version,
+                "CAS token {number} was already issued for another value\n{}",
+                self.story()
+            );
             self.known.push(Known { place, number, version, losses: self.losses });
         }
     }
@@ -251,8 +257,12 @@ impl World {
         };
         let is_stored = self.ask(place.0, &request) == good;
         let is_same = self.twin.values.get(&place).is_some_and(|value| value.version == version);
-        assert!(is_same || !is_stored, "the value was another\n{}", self.story());
-        assert!(is_stored || !is_same || losses < self.losses, "nothing had changed\n{}", self.story());
+        assert!(is_same || !is_stored, "CAS succeeded although the value had changed\n{}", self.story());
+        assert!(
+            is_stored || !is_same || losses < self.losses,
+            "CAS failed although the value had not changed\n{}",
+            self.story()
+        );
         if is_stored {
             self.store(place, text, Some(5));
         }
@@ -289,7 +299,7 @@ impl World {
             }
             5 => {
                 if self.run(db, &format!("MOVE {key} {next}")) == ":1\r\n" {
-                    let value = self.twin.values.remove(&place).expect("it was moved");
+                    let value = self.twin.values.remove(&place).expect("a moved key should be in the model");
                     self.store((next, key), value.text, Some(value.flags));
                 }
             }
@@ -297,7 +307,11 @@ impl World {
                 self.primary.session.db = db as usize;
                 let payload = self.primary.run_words(&[b"DUMP", key.as_bytes()]);
                 if let Some(value) = found {
-                    let start = payload.iter().position(|byte| *byte == b'\n').expect("a bulk string") + 1;
+                    let start = payload
+                        .iter()
+                        .position(|byte| *byte == b'\n')
+                        .expect("DUMP should return a bulk string")
+                        + 1;
                     let payload = &payload[start..payload.len() - 2];
                     let words: [&[u8]; 5] = [b"RESTORE", key.as_bytes(), b"0", payload, b"REPLACE"];
                     assert_eq!(self.primary.run_words(&words), b"+OK\r\n");
@@ -336,7 +350,7 @@ impl World {
             let args = parser.args(&bytes[at..]);
             if !matches!(args.get(0), b"MULTI" | b"EXEC") {
                 replay(&mut self.replica.core, &mut self.replica.session, &mut reply, args)
-                    .expect("a command that was run before");
+                    .expect("a replicated command should replay");
             }
             parser.reset();
             at += consumed;
@@ -352,7 +366,7 @@ impl World {
         self.nodes += 1;
         let saved = self.saved.clone().filter(|_| self.below(3) == 0);
         let (primary, twin) = if let Some(saved) = saved {
-            self.log.push("started again".to_owned());
+            self.log.push("restarted".to_owned());
             (start(&self.directory, self.nodes, true), saved)
         } else {
             self.log.push("failed over".to_owned());
@@ -365,7 +379,8 @@ impl World {
         self.primary.follow();
         self.look_at_clock();
         // The new replica starts from a full snapshot.
-        save_now(&mut self.primary.core.keyspace, &mut self.primary.core.server).expect("a dump");
+        save_now(&mut self.primary.core.keyspace, &mut self.primary.core.server)
+            .expect("the save should succeed");
         self.nodes += 1;
         self.replica = start(&self.directory, self.nodes, true);
         self.replica.core.keyspace.expiry_mode = ExpiryMode::Ignore;
@@ -398,7 +413,7 @@ impl World {
 }
 
 #[test]
-fn numbers_stand_for_one_value_and_planned_flushes_happen_whoever_leads() {
+fn cas_tokens_stay_unique_and_delayed_flushes_survive_failover_and_restart() {
     for seed in 0..RUNS {
         let mut world = World::new(seed);
         world.log.push(format!("seed {seed}"));

@@ -167,7 +167,7 @@ fn has_flag(flags: Args<'_>, letters: &[u8]) -> bool {
 /// Looks up a Redis command by name.
 fn row(name: &str) -> Entry {
     let row = if name.contains('|') { row_named(name.as_bytes()) } else { registry().find(name.as_bytes()) };
-    row.expect("the table names commands that there are")
+    row.expect("the equivalent Redis command should be registered")
 }
 
 /// No limit on the number of arguments.

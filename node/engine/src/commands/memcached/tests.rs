@@ -14,7 +14,7 @@ fn expect(host: &mut Host, wire: &mut crate::testing::Wire, conversation: &[(&st
 }
 
 #[test]
-fn values_are_stored_under_conditions_and_got_with_their_flags() {
+fn storage_commands_honour_conditions_and_keep_flags() {
     let mut host = Host::alone();
     let mut wire = host.connect_memcached(0);
     expect(
@@ -45,7 +45,7 @@ fn meta_delete_that_keeps_the_key_assigns_the_chosen_token() {
 }
 
 #[test]
-fn a_value_that_is_out_of_date_stays_so_under_another_key() {
+fn stale_state_survives_rename_copy_restore_and_move() {
     let mut host = Host::alone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     expect(&mut host, &mut wire, &[("ms a 3 F4\nold", "HD\n"), ("md a I", "HD\n")]);
@@ -55,7 +55,7 @@ fn a_value_that_is_out_of_date_stays_so_under_another_key() {
 }
 
 #[test]
-fn where_no_write_finds_room_a_value_is_read_without_getting_a_number() {
+fn gets_returns_cas_zero_when_memory_is_full() {
     let mut host = Host::alone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.run(&mut redis, "SET k v\nCONFIG SET maxmemory 1");
@@ -65,7 +65,7 @@ fn where_no_write_finds_room_a_value_is_read_without_getting_a_number() {
 }
 
 #[test]
-fn what_goes_beyond_memcacheds_limits_raises_no_error_in_clients() {
+fn requests_beyond_memcached_limits_get_ordinary_responses() {
     let mut host = Host::alone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.run(&mut redis, "CONFIG SET item-size-max 1024\nSETRANGE long 1023 x");
@@ -83,7 +83,7 @@ fn what_goes_beyond_memcacheds_limits_raises_no_error_in_clients() {
 }
 
 #[test]
-fn a_value_that_was_changed_by_anybody_has_another_number() {
+fn any_modification_changes_the_cas_token() {
     let mut host = Host::alone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     let number = |host: &mut Host, wire: &mut crate::testing::Wire| {
@@ -122,7 +122,7 @@ fn a_value_that_was_changed_by_anybody_has_another_number() {
 }
 
 #[test]
-fn both_protocols_see_the_same_keys() {
+fn memcached_and_redis_clients_share_the_keyspace() {
     let mut host = Host::alone();
     let (mut wire, mut redis) = (host.connect_memcached(2), host.connect());
     host.run(&mut redis, "SELECT 2\nSET n 41\nLPUSH l a");
@@ -156,7 +156,7 @@ fn both_protocols_see_the_same_keys() {
 }
 
 #[test]
-fn counters_have_64_bits_without_a_sign() {
+fn counters_are_unsigned_64_bit() {
     let mut host = Host::alone();
     let mut wire = host.connect_memcached(0);
     expect(
@@ -178,7 +178,7 @@ fn counters_have_64_bits_without_a_sign() {
 }
 
 #[test]
-fn values_live_as_long_as_they_are_to() {
+fn exptime_is_applied_by_set_gat_and_touch() {
     let mut host = Host::alone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     expect(
@@ -207,7 +207,7 @@ fn values_live_as_long_as_they_are_to() {
 }
 
 #[test]
-fn what_is_wrong_is_said_and_the_next_request_is_served() {
+fn malformed_request_gets_an_error_and_the_connection_stays_usable() {
     let mut host = Host::alone();
     let mut wire = host.connect_memcached(0);
     let long = "k".repeat(251);
@@ -233,7 +233,7 @@ fn what_is_wrong_is_said_and_the_next_request_is_served() {
 }
 
 #[test]
-fn a_value_that_is_too_long_takes_the_old_one_with_it_and_nothing_else() {
+fn oversized_set_deletes_only_the_string_it_would_replace() {
     let mut host = Host::alone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.run(&mut redis, "SET a 1\nSET b 1\nSET c 1\nRPUSH l x y");
@@ -256,7 +256,7 @@ fn a_value_that_is_too_long_takes_the_old_one_with_it_and_nothing_else() {
 }
 
 #[test]
-fn what_redis_has_no_words_for_is_replicated_as_something_that_it_runs_without_effect() {
+fn writes_replicate_as_redis_commands_with_metadata_in_echo() {
     let mut host = Host::alone();
     let mut wire = host.connect_memcached(0);
     host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
@@ -284,7 +284,7 @@ fn what_redis_has_no_words_for_is_replicated_as_something_that_it_runs_without_e
 }
 
 #[test]
-fn tools_are_told_of_all_strings() {
+fn key_dumps_list_string_keys_and_encode_or_skip_unsafe_names() {
     let mut host = Host::alone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.run(&mut redis, "LPUSH l a\nSET \"a b\" 1");
@@ -303,7 +303,7 @@ fn tools_are_told_of_all_strings() {
 }
 
 #[test]
-fn who_has_to_log_in_does_so_by_what_looks_like_a_value() {
+fn text_protocol_login_is_a_set_request_with_credentials() {
     let mut host = Host::alone();
     let mut redis = host.connect();
     host.run(&mut redis, "ACL SETUSER app on >secret ~app:* +get +set\nCONFIG SET requirepass other");
@@ -388,7 +388,7 @@ fn login_is_not_stored_by_a_server_that_needs_none() {
 }
 
 #[test]
-fn the_meta_protocol_answers_what_it_is_asked_for() {
+fn meta_commands_return_the_requested_flags() {
     let mut host = Host::alone();
     let mut wire = host.connect_memcached(0);
     expect(
@@ -419,7 +419,7 @@ fn the_meta_protocol_answers_what_it_is_asked_for() {
 }
 
 #[test]
-fn one_client_is_told_to_make_a_value_that_is_missing_or_out_of_date() {
+fn only_one_client_wins_the_recache_of_a_missing_or_stale_value() {
     let mut host = Host::alone();
     let mut wire = host.connect_memcached(0);
     expect(
@@ -439,7 +439,7 @@ fn one_client_is_told_to_make_a_value_that_is_missing_or_out_of_date() {
         ],
     );
     let answer = host.run(&mut wire, "mg k c");
-    let number = answer.trim_end().strip_prefix("HD c").expect("a number").to_owned();
+    let number = answer.trim_end().strip_prefix("HD c").expect("mg should return a CAS token").to_owned();
     expect(
         &mut host,
         &mut wire,
@@ -454,7 +454,7 @@ fn one_client_is_told_to_make_a_value_that_is_missing_or_out_of_date() {
 }
 
 #[test]
-fn who_repeats_the_stream_of_changes_has_the_same_flags_numbers_and_leases() {
+fn replica_gets_the_same_flags_cas_tokens_and_leases() {
     let mut host = Host::alone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
@@ -481,7 +481,7 @@ fn who_repeats_the_stream_of_changes_has_the_same_flags_numbers_and_leases() {
         let args = parser.args(&bytes[at..]);
         if !matches!(args.get(0), b"MULTI" | b"EXEC") {
             replay(&mut copy.core, &mut copy.session, &mut reply, args)
-                .expect("a command that was run before");
+                .expect("a replicated command should replay");
         }
         parser.reset();
         at += consumed;
@@ -496,7 +496,7 @@ fn who_repeats_the_stream_of_changes_has_the_same_flags_numbers_and_leases() {
 }
 
 #[test]
-fn a_write_that_nobody_confirms_is_answered_with_an_error_of_memcached() {
+fn unacknowledged_write_returns_server_error_noack() {
     let mut host = Host::alone();
     let mut wire = host.connect_memcached(0);
     host.core.server.set_stream_wanted(&mut host.core.keyspace, true);

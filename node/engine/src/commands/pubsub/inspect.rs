@@ -75,7 +75,7 @@ pub(super) const TABLE: &[Command] = &[Command::container(
         row("pubsub|numpat", 2, numpat, FLAGS).about("2.8.0", "Count the patterns that have subscribers."),
         row("pubsub|numsub", -2, numsub, FLAGS)
             .usage("[channel [channel ...]]")
-            .about("2.8.0", "Count the subscribers of channels; those of patterns are left out."),
+            .about("2.8.0", "Count the subscribers of channels, excluding pattern subscribers."),
         row("pubsub|shardchannels", -2, shardchannels, FLAGS)
             .usage("[pattern]")
             .about("7.0.0", "List the shard channels that have subscribers."),
@@ -84,4 +84,4 @@ pub(super) const TABLE: &[Command] = &[Command::container(
             .about("7.0.0", "Count the subscribers of shard channels."),
     ],
 )
-.about("2.8.0", "Commands about channels and their subscribers.")];
+.about("2.8.0", "Inspect channels and their subscribers.")];

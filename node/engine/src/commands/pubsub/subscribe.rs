@@ -93,22 +93,22 @@ const SHARD_CHANNELS: &[KeySpec] = &[KeySpec::range(1, -1, 1, KeyFlags::NOT_KEY)
 pub(super) const TABLE: &[Command] = &[
     row("subscribe", -2, subscribe, SUBSCRIBING)
         .usage("channel [channel ...]")
-        .about("2.0.0", "Receive what is published to channels."),
+        .about("2.0.0", "Subscribe to one or more channels."),
     row("unsubscribe", -1, unsubscribe, SUBSCRIBING)
         .usage("[channel [channel ...]]")
-        .about("2.0.0", "Receive no more from channels, or from none."),
+        .about("2.0.0", "Unsubscribe from the given channels (all by default)."),
     row("psubscribe", -2, psubscribe, SUBSCRIBING)
         .usage("pattern [pattern ...]")
-        .about("2.0.0", "Receive what is published to channels that match patterns."),
+        .about("2.0.0", "Subscribe to all channels that match the given patterns."),
     row("punsubscribe", -1, punsubscribe, SUBSCRIBING)
         .usage("[pattern [pattern ...]]")
-        .about("2.0.0", "Receive no more by patterns, or by no pattern."),
+        .about("2.0.0", "Unsubscribe from the given patterns (all by default)."),
     row("ssubscribe", -2, ssubscribe, SUBSCRIBING)
         .usage("shardchannel [shardchannel ...]")
         .keys(SHARD_CHANNELS)
-        .about("7.0.0", "Receive what is published to shard channels."),
+        .about("7.0.0", "Subscribe to one or more shard channels."),
     row("sunsubscribe", -1, sunsubscribe, SUBSCRIBING)
         .usage("[shardchannel [shardchannel ...]]")
         .keys(SHARD_CHANNELS)
-        .about("7.0.0", "Receive no more from shard channels, or from none."),
+        .about("7.0.0", "Unsubscribe from the given shard channels (all by default)."),
 ];

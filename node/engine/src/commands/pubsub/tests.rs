@@ -11,7 +11,7 @@ fn connect<const COUNT: usize>(host: &mut Host) -> [Wire; COUNT] {
 }
 
 #[test]
-fn messages_reach_the_subscribers_of_the_channel_and_of_patterns() {
+fn message_reaches_channel_and_pattern_subscribers() {
     let mut host = Host::alone();
     let [mut old, mut new, mut publisher] = connect(&mut host);
     let said = host.run(&mut old, "SUBSCRIBE news news other\nPSUBSCRIBE n*s\nSSUBSCRIBE news");
@@ -39,7 +39,7 @@ fn messages_reach_the_subscribers_of_the_channel_and_of_patterns() {
 }
 
 #[test]
-fn in_resp2_a_subscriber_may_say_little_else() {
+fn resp2_subscriber_is_limited_to_pubsub_commands() {
     let mut host = Host::alone();
     let [mut wire] = connect(&mut host);
     host.run(&mut wire, "SUBSCRIBE a");
@@ -65,7 +65,7 @@ fn in_resp2_a_subscriber_may_say_little_else() {
 }
 
 #[test]
-fn a_client_gets_its_own_messages_behind_its_replies() {
+fn publisher_receives_its_own_message_after_the_reply() {
     let mut host = Host::alone();
     let [mut wire] = connect(&mut host);
     host.run(&mut wire, "HELLO 3\nSUBSCRIBE a");
@@ -81,7 +81,7 @@ fn a_client_gets_its_own_messages_behind_its_replies() {
 }
 
 #[test]
-fn subscriptions_end_with_the_client() {
+fn subscriptions_end_on_disconnect_reset_and_kill() {
     let mut host = Host::alone();
     let [mut hung_up, mut reset, mut killed, mut other] = connect(&mut host);
     for wire in [&mut hung_up, &mut reset, &mut killed] {
@@ -100,7 +100,7 @@ fn subscriptions_end_with_the_client() {
 }
 
 #[test]
-fn a_subscriber_that_does_not_read_is_dropped() {
+fn slow_subscriber_is_disconnected_at_the_output_buffer_limit() {
     let mut host = Host::alone();
     let limits = host.core.server.config.output_limits.changed_by("pubsub 1mb 0 0").unwrap();
     host.core.server.config.output_limits = limits;
@@ -119,7 +119,7 @@ fn a_subscriber_that_does_not_read_is_dropped() {
 }
 
 #[test]
-fn a_shard_channel_is_not_subscribed_to_in_a_transaction() {
+fn ssubscribe_is_rejected_inside_a_transaction() {
     let mut host = Host::alone();
     let [mut wire] = connect(&mut host);
     let said = host.run(&mut wire, "MULTI\nSUBSCRIBE a\nSSUBSCRIBE a\nEXEC");
@@ -133,7 +133,7 @@ fn a_shard_channel_is_not_subscribed_to_in_a_transaction() {
 }
 
 #[test]
-fn shard_channels_that_have_moved_are_lost() {
+fn shard_channel_is_unsubscribed_when_its_slot_moves() {
     let mut host = Host::member(SLOT_COUNT);
     let [mut wire, mut publisher] = connect(&mut host);
     // Slots 3300 and 7365.

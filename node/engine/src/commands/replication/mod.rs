@@ -14,10 +14,10 @@ const TABLE: &[Command] = &[
     Command::new("psync", -3, Group::Server, psync::psync)
         .flags(Flags::ADMIN.union(Flags::NO_ASYNC_LOADING).union(Flags::NOSCRIPT).union(Flags::NO_MULTI))
         .usage("replicationid offset")
-        .about("2.8.0", "Ask for the replication stream, from where the replica was or from all data on."),
+        .about("2.8.0", "Request a partial resync from an offset, or else a full resync."),
     Command::new("sync", 1, Group::Server, psync::sync)
         .flags(Flags::ADMIN.union(Flags::NO_ASYNC_LOADING).union(Flags::NOSCRIPT).union(Flags::NO_MULTI))
-        .about("1.0.0", "Ask for all data and then the replication stream."),
+        .about("1.0.0", "Request a full resync, followed by the replication stream."),
     Command::new("replconf", -1, Group::Server, replconf::replconf)
         .flags(
             Flags::ADMIN
@@ -30,7 +30,7 @@ const TABLE: &[Command] = &[
     Command::new("role", 1, Group::Server, role::role)
         .flags(Flags::NOSCRIPT.union(Flags::LOADING).union(Flags::STALE).union(Flags::FAST))
         .with_categories(Category::ADMIN.union(Category::DANGEROUS))
-        .about("2.8.12", "Give this node's role in replication."),
+        .about("2.8.12", "Return this node's replication role and offset."),
     Command::new("wait", 3, Group::Generic, wait::wait)
         .flags(Flags::BLOCKING)
         .with_categories(Category::CONNECTION)
@@ -42,5 +42,5 @@ const TABLE: &[Command] = &[
         .with_categories(Category::CONNECTION)
         .usage("numlocal numreplicas timeout")
         .tips(&["request_policy:all_shards", "response_policy:agg_min"])
-        .about("7.2.0", "Wait until this connection's writes last on this node's disk, or on replicas'."),
+        .about("7.2.0", "Wait until this connection's writes are fsynced locally, on replicas, or both."),
 ];

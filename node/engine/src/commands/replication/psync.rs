@@ -103,13 +103,13 @@ fn put_off(call: &mut Call<'_>) {
     link.waits_until_us = now_us + retry.delay_us;
     if retry.is_news {
         let reason = if fields_expire(call.keys.keyspace) {
-            "it probably does not know hash fields that expire, which Redis has from 7.4 on and Valkey from 9 on"
+            "it probably does not support hash field expiry, which needs Redis 7.4 or Valkey 9"
         } else {
-            "its own log should say why"
+            "check the replica's log for the cause"
         };
         log_lines::add(&format!(
-            "the replica {server} has hung up {} times in a row before it had loaded all data: {reason}; its next full \
-             syncs wait longer each time",
+            "replica {server} disconnected {} times in a row before completing a full sync: \
+                 {reason}; its next full syncs are delayed with increasing backoff",
             retry.failed
         ));
     }
@@ -121,7 +121,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_replica_stays_one_until_it_hangs_up() {
+    fn replica_connection_cannot_be_reset_or_registered_twice() {
         let mut node = Node::alone();
         assert_eq!(node.run("SYNC"), "");
         assert_eq!(node.run("RESET"), "-ERR can only reset normal connections\r\n");
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_the_same_history_goes_on_where_the_log_still_reaches() {
+    fn partial_resync_needs_a_matching_id_and_an_offset_in_the_backlog() {
         let mut node = Node::alone();
         node.run("REPLCONF CAPA eof CAPA psync2");
         node.run("PSYNC ? -1");
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_leads_when_its_primary_wants_it_to() {
+    fn psync_failover_promotes_the_replica() {
         let mut node = Node::alone();
         let id = "a".repeat(40);
         let word = format!("PSYNC {id} 1 FAILOVER");
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_without_its_primary_has_no_data_to_give() {
+    fn replica_refuses_psync_while_its_primary_link_is_down() {
         let mut node = Node::alone();
         node.core.set_primary("there", 1);
         node.expect(&[("PSYNC ? -1", "-NOMASTERLINK Can't SYNC while not connected with my master\r\n")]);

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_taken_in_any_number_and_unknown_ones_refused() {
+    fn replconf_accepts_multiple_options_and_rejects_unknown_ones() {
         let mut node = Node::alone();
         node.expect(&[
             ("REPLCONF", "+OK\r\n"),

@@ -45,7 +45,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_node_is_a_primary_until_it_gets_one_to_follow() {
+    fn role_reports_master_until_a_primary_is_set() {
         let mut node = Node::alone();
         assert_eq!(node.run("ROLE"), "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n");
         node.core.set_primary("there", 7_000);

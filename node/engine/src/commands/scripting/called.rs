@@ -152,7 +152,9 @@ fn allowed(
         && call.server.is_paused_for(flags, slot)
     {
         // The script did not declare this slot, so it was not paused before it started.
-        return Err(CommandError::text("TRYAGAIN A key of the script is on its way to another node"));
+        return Err(CommandError::text(
+            "TRYAGAIN A key used by the script is being migrated to another node",
+        ));
     }
     Ok(slot)
 }

@@ -61,15 +61,15 @@ const fn row(name: &'static str, handler: Handler) -> Command {
 
 pub(super) const TABLE: &[Command] = &[
     row("eval", eval).usage(SCRIPT).about("2.6.0", "Run a script."),
-    row("evalsha", evalsha).usage(NAME).about("2.6.0", "Run a script that is kept."),
+    row("evalsha", evalsha).usage(NAME).about("2.6.0", "Run a cached script by its SHA-1."),
     row("eval_ro", eval_ro)
         .flags(FLAGS.union(Flags::READONLY))
         .keys(READ)
         .usage(SCRIPT)
-        .about("7.0.0", "Run a script that only reads."),
+        .about("7.0.0", "Run a read-only script."),
     row("evalsha_ro", evalsha_ro)
         .flags(FLAGS.union(Flags::READONLY))
         .keys(READ)
         .usage(NAME)
-        .about("7.0.0", "Run a script that is kept and only reads."),
+        .about("7.0.0", "Run a cached read-only script by its SHA-1."),
 ];

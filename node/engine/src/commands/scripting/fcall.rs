@@ -33,9 +33,9 @@ pub(super) const FLAGS: Flags =
 const CHANGED: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
 
 pub(super) const WRITTEN: &[KeySpec] = &[KeySpec::counted(2, 1, CHANGED)
-    .notes("What a function does with its keys is not known: RW and UPDATE are the most it can")];
+    .notes("How a function uses its keys is unknown, so the widest access is assumed: RW and UPDATE")];
 pub(super) const READ: &[KeySpec] = &[KeySpec::counted(2, 1, KeyFlags::RO.union(KeyFlags::ACCESS))
-    .notes("What a function does with its keys is not known: RO and ACCESS are the most it can")];
+    .notes("How a function uses its keys is unknown, so the widest read access is assumed: RO and ACCESS")];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("fcall", -3, Group::Scripting, fcall)
@@ -47,5 +47,5 @@ pub(super) const TABLE: &[Command] = &[
         .flags(FLAGS.union(Flags::READONLY))
         .keys(READ)
         .usage("function numkeys [key [key ...]] [arg [arg ...]]")
-        .about("7.0.0", "Run a function that only reads."),
+        .about("7.0.0", "Run a read-only function."),
 ];

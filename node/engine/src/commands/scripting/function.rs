@@ -229,7 +229,7 @@ pub(super) const TABLE: &[Command] = &[Command::container(
             .usage("library-name")
             .about("7.0.0", "Remove a library and its functions."),
         row("function|dump", 2, Flags::NOSCRIPT.union(Flags::READS_DATA), dump)
-            .about("7.0.0", "Give all libraries as one payload, for another server."),
+            .about("7.0.0", "Serialize all libraries into a payload for FUNCTION RESTORE."),
         row("function|flush", -2, CHANGES, flush)
             .tips(ALL_SHARDS)
             .usage("[ASYNC | SYNC]")
@@ -237,7 +237,7 @@ pub(super) const TABLE: &[Command] = &[Command::container(
         help::row("function|help", Group::Scripting, "7.0.0"),
         row("function|kill", 2, WHILE_BUSY, kill)
             .tips(ONE_OF_ALL)
-            .about("7.0.0", "End the function that runs, if it has not changed anything."),
+            .about("7.0.0", "Abort the running function, unless it has already written."),
         row("function|list", -2, Flags::NOSCRIPT.union(Flags::READS_DATA), list)
             .tips(&["nondeterministic_output_order"])
             .usage("[LIBRARYNAME library-name-pattern] [WITHCODE]")
@@ -245,17 +245,17 @@ pub(super) const TABLE: &[Command] = &[Command::container(
         row("function|load", -3, CHANGES.union(Flags::DENYOOM), load)
             .tips(ALL_SHARDS)
             .usage("[REPLACE] function-code")
-            .about("7.0.0", "Keep a library, and have its functions at hand."),
+            .about("7.0.0", "Load a library and register its functions."),
         row("function|restore", -3, CHANGES.union(Flags::DENYOOM), restore)
             .tips(ALL_SHARDS)
             .usage("serialized-value [FLUSH | APPEND | REPLACE]")
-            .about("7.0.0", "Keep the libraries of a payload of FUNCTION DUMP."),
+            .about("7.0.0", "Load the libraries in a FUNCTION DUMP payload."),
         row("function|stats", 2, WHILE_BUSY, stats)
             .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
-            .about("7.0.0", "Return which function runs, and how many there are."),
+            .about("7.0.0", "Return the running function and the number of libraries and functions."),
     ],
 )
-.about("7.0.0", "Commands about libraries of functions.")];
+.about("7.0.0", "Manage function libraries.")];
 
 #[cfg(test)]
 mod tests {
@@ -266,7 +266,7 @@ mod tests {
         b"#!lua name=lib\nserver.register_function('f', function(keys, args) return args end)";
 
     #[test]
-    fn libraries_are_kept_and_given_on_and_their_functions_called() {
+    fn libraries_can_be_loaded_dumped_restored_called_and_deleted() {
         let mut node = Node::alone();
         let payload = dump_libraries([CODE].into_iter(), true);
         node.expect(&[("FCALL f 0", "-ERR Function not found\r\n")]);
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_library_of_a_file_that_does_not_load_has_no_functions_and_harms_no_other() {
+    fn broken_library_from_a_file_does_not_affect_other_libraries() {
         let mut node = Node::alone();
         let codes = vec![CODE.to_vec(), b"#!lua name=broken\nthis is no Lua".to_vec()];
         node.core.server.libraries = crate::scripts::Libraries::of(codes).0;
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_without_functions_can_be_flushed_and_listed() {
+    fn function_subcommands_work_without_any_libraries() {
         let mut node = Node::alone();
         node.expect(&[
             ("FUNCTION FLUSH", "+OK\r\n"),

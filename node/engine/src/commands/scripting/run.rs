@@ -164,7 +164,8 @@ fn leave(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     if running.question == Question::None && !std::mem::replace(&mut running.was_left, true) {
         let kind = if running.function.is_some() { "FUNCTION" } else { "SCRIPT" };
         log_lines::add(&format!(
-            "a script has run for more than {} ms: other clients are answered BUSY until it is over. {kind} KILL ends it",
+            "a script has run for more than {} ms; other clients get BUSY errors until it finishes. \
+                 Use {kind} KILL to abort it",
             call.server.config.busy_reply_threshold
         ));
     }

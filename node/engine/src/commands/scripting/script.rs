@@ -60,30 +60,32 @@ pub(super) const TABLE: &[Command] = &[Command::container(
         row("script|exists", -3, EVEN_STALE, exists)
             .tips(&["request_policy:all_shards", "response_policy:agg_logical_and"])
             .usage("sha1 [sha1 ...]")
-            .about("2.6.0", "Return which scripts are kept."),
+            .about("2.6.0", "Check which of the given scripts are cached."),
         row("script|flush", -2, EVEN_STALE, flush)
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .usage("[ASYNC | SYNC]")
-            .about("2.6.0", "Forget all scripts."),
+            .about("2.6.0", "Clear the script cache."),
         help::row("script|help", Group::Scripting, "5.0.0"),
         row("script|load", 3, EVEN_STALE, load)
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .usage("script")
-            .about("2.6.0", "Keep a script without running it."),
+            .about("2.6.0", "Cache a script without running it."),
         row("script|kill", 2, WHILE_BUSY, kill)
             .tips(ONE_OF_ALL)
-            .about("2.6.0", "End the script that runs, if it has not changed anything."),
-        row("script|show", 3, EVEN_STALE, show).usage("sha1").about("8.0.0", "Show a script that is kept."),
+            .about("2.6.0", "Abort the running script, unless it has already written."),
+        row("script|show", 3, EVEN_STALE, show)
+            .usage("sha1")
+            .about("8.0.0", "Return the source of a cached script."),
     ],
 )
-.about("2.6.0", "Commands about scripts that are kept.")];
+.about("2.6.0", "Manage the script cache.")];
 
 #[cfg(test)]
 mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_server_without_scripts_can_be_flushed_and_knows_none() {
+    fn script_subcommands_work_with_an_empty_cache() {
         Node::alone().expect(&[
             ("SCRIPT FLUSH", "+OK\r\n"),
             ("SCRIPT FLUSH Sync", "+OK\r\n"),

@@ -23,7 +23,7 @@ fn step(host: &mut Host, wire: &mut Wire, lines: &str) -> String {
 }
 
 #[test]
-fn while_a_script_runs_for_long_others_are_answered_busy_and_can_end_it() {
+fn busy_script_causes_busy_replies_and_can_be_killed() {
     let (mut host, mut first, mut second) = impatient();
     assert_eq!(step(&mut host, &mut first, ENDLESS), "");
     assert_eq!(
@@ -40,7 +40,7 @@ fn while_a_script_runs_for_long_others_are_answered_busy_and_can_end_it() {
 }
 
 #[test]
-fn a_script_that_has_written_is_not_killed_but_ends_when_the_node_does() {
+fn script_that_has_written_is_unkillable_but_aborted_on_shutdown() {
     let (mut host, mut first, mut second) = impatient();
     step(&mut host, &mut first, "EVAL \"redis.call('SET', 'k', 1) while true do end\" 0");
     assert!(step(&mut host, &mut second, "SCRIPT KILL").starts_with("-UNKILLABLE "));
@@ -50,7 +50,7 @@ fn a_script_that_has_written_is_not_killed_but_ends_when_the_node_does() {
 }
 
 #[test]
-fn a_transaction_with_a_long_script_is_answered_and_replicated_as_one() {
+fn transaction_with_a_busy_script_is_answered_and_replicated_atomically() {
     let (mut host, mut first, mut second) = impatient();
     host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
     let script =
@@ -68,7 +68,7 @@ fn a_transaction_with_a_long_script_is_answered_and_replicated_as_one() {
 }
 
 #[test]
-fn a_client_that_is_killed_during_its_script_goes_when_that_is_over() {
+fn client_killed_during_its_script_is_closed_after_the_script_finishes() {
     let (mut host, mut first, mut second) = impatient();
     step(&mut host, &mut first, "EVAL \"for i = 1, 3000000 do end redis.call('SET', 'k', 1)\" 0");
     let key = host.core.server.scripts.busy_client().unwrap();
@@ -79,7 +79,7 @@ fn a_client_that_is_killed_during_its_script_goes_when_that_is_over() {
 }
 
 #[test]
-fn a_script_goes_on_when_its_client_has_gone() {
+fn script_continues_after_its_client_disconnects() {
     let (mut host, mut first, mut second) = impatient();
     step(&mut host, &mut first, "EVAL \"for i = 1, 3000000 do end redis.call('SET', 'k', 1)\" 0");
     drop(first);
@@ -89,7 +89,7 @@ fn a_script_goes_on_when_its_client_has_gone() {
 }
 
 #[test]
-fn what_a_script_changes_is_replicated_by_its_effects_as_one_transaction() {
+fn script_effects_are_replicated_as_one_transaction() {
     let mut node = Node::alone();
     node.follow();
     let run = |node: &mut Node, code: &str| {
@@ -108,7 +108,7 @@ fn what_a_script_changes_is_replicated_by_its_effects_as_one_transaction() {
 }
 
 #[test]
-fn scripts_may_use_the_memory_that_the_settings_give_them() {
+fn script_memory_is_limited_by_script_memory_max() {
     let mut node = Node::alone();
     let script = b"return #string.rep('x', tonumber(ARGV[1]))";
     let mut run = |setting: &str, bytes: &[u8]| {
@@ -121,7 +121,7 @@ fn scripts_may_use_the_memory_that_the_settings_give_them() {
 }
 
 #[test]
-fn scripts_wait_while_writes_are_paused_unless_they_only_read() {
+fn write_pause_blocks_scripts_unless_they_are_read_only() {
     let (mut host, mut first, mut second) = impatient();
     host.core.server.pauses.pause_writes(WritePause::HANDOVER, &mut host.core.keyspace);
     assert_eq!(host.run(&mut first, "EVAL \"return 1\" 0"), "");
@@ -136,7 +136,7 @@ fn scripts_wait_while_writes_are_paused_unless_they_only_read() {
 }
 
 #[test]
-fn on_a_replica_scripts_only_read() {
+fn scripts_on_a_replica_cannot_write() {
     let mut node = Node::alone();
     node.run("SET k v");
     node.core.set_primary("there", 1);
@@ -149,7 +149,7 @@ fn on_a_replica_scripts_only_read() {
 }
 
 #[test]
-fn in_a_cluster_scripts_use_the_keys_that_the_node_owns() {
+fn cluster_script_can_only_access_local_keys() {
     let mut host = Host::member(8_192);
     let mut wire = host.connect();
     // `b` is in slot 3300. `a` is in slot 15495, which another node owns.

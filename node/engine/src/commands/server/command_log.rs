@@ -114,15 +114,15 @@ pub(super) const TABLE: &[Command] = &[
             row("slowlog|get", -2, slowlog_get)
                 .tips(GET_TIPS)
                 .usage("[count]")
-                .about("2.2.12", "Show commands that took long, the newest first; -1 means all."),
+                .about("2.2.12", "Return slow log entries, newest first. A count of -1 returns all."),
             help::row("slowlog|help", Group::Server, "6.2.0"),
             row("slowlog|len", 2, slowlog_len)
                 .tips(LEN_TIPS)
-                .about("2.2.12", "Return how many commands are in the slow log."),
-            row("slowlog|reset", 2, slowlog_reset).tips(RESET_TIPS).about("2.2.12", "Empty the slow log."),
+                .about("2.2.12", "Return the number of entries in the slow log."),
+            row("slowlog|reset", 2, slowlog_reset).tips(RESET_TIPS).about("2.2.12", "Clear the slow log."),
         ],
     )
-    .about("2.2.12", "Commands about the slow log."),
+    .about("2.2.12", "Inspect and clear the slow log."),
     Command::container(
         "commandlog",
         Group::Server,
@@ -130,16 +130,22 @@ pub(super) const TABLE: &[Command] = &[
             row("commandlog|get", 4, get)
                 .tips(GET_TIPS)
                 .usage("count <SLOW | LARGE-REQUEST | LARGE-REPLY>")
-                .about("8.1.0", "Show commands in a log, the newest first; -1 means all."),
+                .about(
+                    "8.1.0",
+                    "Return the entries of a command log, newest first. A count of -1 returns all.",
+                ),
             help::row("commandlog|help", Group::Server, "8.1.0"),
             row("commandlog|len", 3, len)
                 .tips(LEN_TIPS)
                 .usage(KIND)
-                .about("8.1.0", "Return how many commands are in a log."),
-            row("commandlog|reset", 3, reset).tips(RESET_TIPS).usage(KIND).about("8.1.0", "Empty a log."),
+                .about("8.1.0", "Return the number of entries in a command log."),
+            row("commandlog|reset", 3, reset)
+                .tips(RESET_TIPS)
+                .usage(KIND)
+                .about("8.1.0", "Clear a command log."),
         ],
     )
-    .about("8.1.0", "Commands about the logs of commands that stood out."),
+    .about("8.1.0", "Inspect and clear the logs of slow commands, large requests and large replies."),
 ];
 
 #[cfg(test)]
@@ -147,7 +153,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn the_slow_log_is_shown_newest_first_and_emptied() {
+    fn slowlog_lists_newest_first_and_can_be_reset() {
         let mut node = Node::alone();
         node.run("CONFIG SET slowlog-log-slower-than 0");
         node.run("GET k");
@@ -170,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kind_of_log_is_one_of_three() {
+    fn commandlog_rejects_an_unknown_log_type() {
         let unknown = "-ERR type should be one of the following: slow, large-request, large-reply\r\n";
         Node::alone().expect(&[
             ("COMMANDLOG GET 1 large-reply", "*0\r\n"),

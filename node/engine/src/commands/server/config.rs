@@ -98,7 +98,7 @@ pub(super) const TABLE: &[Command] = &[Command::container(
         Command::new("config|get", -3, Group::Server, get)
             .flags(ADMIN)
             .usage("parameter [parameter ...]")
-            .about("2.0.0", "Return the settings whose names match."),
+            .about("2.0.0", "Return the settings whose names match the given patterns."),
         help::row("config|help", Group::Server, "5.0.0"),
         Command::new("config|resetstat", 2, Group::Server, resetstat)
             .flags(ADMIN)
@@ -112,17 +112,17 @@ pub(super) const TABLE: &[Command] = &[Command::container(
             .flags(ADMIN)
             .tips(ALL_NODES)
             .usage("parameter value [parameter value ...]")
-            .about("2.0.0", "Change settings, all of them or none."),
+            .about("2.0.0", "Change one or more settings atomically."),
     ],
 )
-.about("2.0.0", "Commands about settings.")];
+.about("2.0.0", "Read and change settings.")];
 
 #[cfg(test)]
 mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn settings_are_found_by_several_patterns_each_once() {
+    fn config_get_returns_each_matching_setting_once() {
         let mut node = Node::alone();
         node.expect(&[
             ("CONFIG GET maxmemory MAXMEMORY maxmemor[y]", "*2\r\n$9\r\nmaxmemory\r\n$1\r\n0\r\n"),
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_set_by_config_is_followed_at_once() {
+    fn maxmemory_policy_change_takes_effect_immediately() {
         let mut node = Node::alone();
         node.expect(&[
             ("CONFIG SET maxmemory-policy allkeys-lfu", "+OK\r\n"),
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn more_clients_than_descriptors_are_refused() {
+    fn maxclients_above_the_descriptor_limit_is_rejected() {
         let mut node = Node::alone();
         let refusal = node.run("CONFIG SET maxclients 4000000000 hz 20");
         assert!(refusal.contains("(possibly related to argument 'maxclients')"), "{refusal}");
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn resetstat_starts_all_counts_anew() {
+    fn resetstat_clears_the_counters() {
         let mut node = Node::alone();
         node.expect(&[("GET k", "$-1\r\n"), ("GET", "-ERR wrong number of arguments for 'get' command\r\n")]);
         assert_eq!((node.core.keyspace.stats.misses, node.core.server.stats.errors), (1, 1));

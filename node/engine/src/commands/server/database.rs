@@ -116,17 +116,17 @@ pub(super) const TABLE: &[Command] = &[
         .flags(Flags::WRITE.union(Flags::FAST))
         .with_categories(DANGEROUS)
         .usage("index1 index2")
-        .about("4.0.0", "Exchange two databases."),
+        .about("4.0.0", "Swap the contents of two databases."),
     Command::new("flushdb", -1, Group::Server, flushdb)
         .flags(Flags::WRITE)
         .with_categories(DANGEROUS)
         .tips(ALL)
         .usage("[ASYNC | SYNC]")
-        .about("1.0.0", "Remove all keys of the database."),
+        .about("1.0.0", "Delete all keys in the selected database."),
     Command::new("flushall", -1, Group::Server, flushall)
         .flags(Flags::WRITE)
         .with_categories(DANGEROUS)
         .tips(ALL)
         .usage("[ASYNC | SYNC]")
-        .about("1.0.0", "Remove all keys of all databases."),
+        .about("1.0.0", "Delete all keys in all databases."),
 ];

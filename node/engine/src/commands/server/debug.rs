@@ -87,20 +87,20 @@ fn is_local(address: &str) -> bool {
 
 fn help(call: &mut Call<'_>) {
     let lines = [
-        ("CHANGE-REPL-ID", "Give the data's history another name."),
-        ("DIGEST", "A digest of all data, equal to that of a server with the same."),
-        ("DIGEST-VALUE [<key> ...]", "A digest of each value."),
-        ("ERROR <message>", "Answer with this error."),
-        ("LOADAOF", "Load all keys from the append-only file again, while everybody waits."),
-        ("OBJECT <key>", "Return how a value is kept."),
-        ("POPULATE <count> [<prefix>] [<size>]", "Store keys that are not there yet."),
-        ("PROTOCOL <type>", "Answer with a value of this type of the protocol."),
-        ("RELOAD [NOFLUSH] [NOSAVE] [MERGE]", "Save all keys and load them again, while everybody waits."),
-        ("SET-ACTIVE-EXPIRE <0|1>", "Whether expired keys are removed when nobody asks for them."),
-        ("SLEEP <seconds>", "Answer after this time; other clients are served meanwhile."),
+        ("CHANGE-REPL-ID", "Generate a new replication id."),
+        ("DIGEST", "Return a digest of all data. Servers with the same data return the same digest."),
+        ("DIGEST-VALUE [<key> ...]", "Return a digest of each key's value."),
+        ("ERROR <message>", "Reply with the given error."),
+        ("LOADAOF", "Reload all keys from the append-only file. Blocks all clients."),
+        ("OBJECT <key>", "Return the encoding and other internal details of a value."),
+        ("POPULATE <count> [<prefix>] [<size>]", "Create string keys, skipping those that already exist."),
+        ("PROTOCOL <type>", "Reply with a sample value of the given RESP type."),
+        ("RELOAD [NOFLUSH] [NOSAVE] [MERGE]", "Save the dataset and load it again. Blocks all clients."),
+        ("SET-ACTIVE-EXPIRE <0|1>", "Disable or enable the background removal of expired keys."),
+        ("SLEEP <seconds>", "Delay this client's reply. Other clients are still served."),
     ];
     call.reply.array(1 + 2 * lines.len());
-    call.reply.simple("DEBUG <subcommand> [<argument> ...]. The subcommands:");
+    call.reply.simple("DEBUG <subcommand> [<argument> ...]. Available subcommands:");
     for (usage, what) in lines {
         call.reply.simple(usage);
         call.reply.simple(&format!("    {what}"));
@@ -126,14 +126,14 @@ fn reload(call: &mut Call<'_>) -> CommandResult {
     let (keyspace, server) = (&mut *call.keys.keyspace, &mut *call.server);
     cancel(keyspace, server, Purpose::Save);
     if save && let Err(error) = save_now(keyspace, server) {
-        log_lines::add(&format!("cannot save: {error}"));
+        log_lines::add(&format!("DEBUG RELOAD cannot save the dump: {error}"));
         return Err(CommandError::text("ERR"));
     }
     if flush {
         keyspace.clear_all();
     }
     if let Err(error) = load_now(keyspace, server) {
-        log_lines::add(&format!("cannot load: {error}"));
+        log_lines::add(&format!("DEBUG RELOAD cannot load the dump: {error}"));
         return Err(CommandError::text("ERR Error trying to load the RDB dump, check server logs"));
     }
     call.reply.ok();
@@ -256,7 +256,7 @@ const ADMIN: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::LOADING).u
 
 pub(super) const TABLE: &[Command] = &[Command::new("debug", -2, Group::Server, debug)
     .flags(ADMIN)
-    .about("1.0.0", "Commands for tests of servers and clients.")];
+    .about("1.0.0", "Helpers for testing servers and clients.")];
 
 #[cfg(test)]
 mod tests {
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn debug_is_for_those_only_whom_the_setting_lets() {
+    fn debug_access_follows_enable_debug_command() {
         let mut node = Node::alone();
         assert!(node.run("DEBUG SLEEP 0").starts_with("-ERR DEBUG command not allowed. If"));
         node.core.server.config.enable_debug_command = DebugAccess::Local;
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn who_sleeps_is_answered_late_and_others_are_served_meanwhile() {
+    fn debug_sleep_delays_only_the_calling_client() {
         let mut host = Host::alone();
         host.core.server.config.enable_debug_command = DebugAccess::Everybody;
         let (mut sleeper, mut other) = (host.connect(), host.connect());
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn time_slept_counts_as_the_commands_own() {
+    fn debug_sleep_counts_in_slowlog_and_latency_monitor() {
         let mut node = open();
         node.run("CONFIG SET latency-monitor-threshold 100");
         assert_eq!(node.run("DEBUG SLEEP 0.2"), "");
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_made_where_there_are_none() {
+    fn debug_populate_skips_existing_keys() {
         let mut node = open();
         node.expect(&[
             ("SET k:1 mine", "+OK\r\n"),
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_in_nodes_tells_of_them() {
+    fn debug_object_reports_quicklist_fields() {
         let mut node = open();
         node.run("CONFIG SET list-max-listpack-size 2 list-compress-depth 3");
         node.run("RPUSH l 1 2 3 4 5");
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn other_helpers_answer_as_valkeys_do() {
+    fn other_debug_subcommands_reply_like_valkey() {
         let mut node = open();
         let before = node.core.server.replication.history.id.clone();
         node.expect(&[

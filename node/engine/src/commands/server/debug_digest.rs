@@ -32,7 +32,7 @@ mod tests {
     }
 
     #[test]
-    fn digests_are_those_of_valkey() {
+    fn digests_match_valkey() {
         let mut node = open();
         node.expect(&[
             ("DEBUG DIGEST", "+0000000000000000000000000000000000000000\r\n"),
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_digest_depends_on_the_data_alone() {
+    fn digest_depends_on_the_data_but_not_its_encoding() {
         let (mut one, mut other) = (open(), open());
         other.run(
             "CONFIG SET hash-max-listpack-entries 1 list-max-listpack-size 2 zset-max-listpack-entries 1",

@@ -229,26 +229,26 @@ pub(super) const TABLE: &[Command] = &[Command::container(
     &[
         row("hotkeys|get", 2, get)
             .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
-            .about("8.6.0", "Return what the session has counted, and the first keys."),
+            .about("8.6.0", "Return the tracking session's statistics and top keys."),
         help::row("hotkeys|help", Group::Server, "8.6.1"),
-        row("hotkeys|reset", 2, reset).about("8.6.0", "Forget what the last session has counted."),
+        row("hotkeys|reset", 2, reset).about("8.6.0", "Discard the results of the last tracking session."),
         row("hotkeys|start", -2, start)
             .usage(
                 "METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot [slot ...]]",
             )
-            .about("8.6.0", "Begin to count processor time and network by key."),
-        row("hotkeys|stop", 2, stop).about("8.6.0", "End the session; its counts stay."),
+            .about("8.6.0", "Start tracking CPU time and network bytes per key."),
+        row("hotkeys|stop", 2, stop).about("8.6.0", "Stop tracking and keep the results."),
         hotkeys_top::ROW,
     ],
 )
-.about("8.6.0", "Commands about keys that are used a lot.")];
+.about("8.6.0", "Find the most heavily used keys.")];
 
 #[cfg(test)]
 mod tests {
     use crate::testing::{Host, Node};
 
     #[test]
-    fn a_session_counts_bytes_by_key_until_it_is_stopped() {
+    fn hotkeys_session_counts_bytes_per_key_until_stopped() {
         let mut node = Node::alone();
         node.expect(&[
             ("HOTKEYS GET", "$-1\r\n"),
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_and_a_transaction_are_counted_as_in_redis() {
+    fn hotkeys_counts_scripts_and_transactions_like_redis() {
         let mut node = Node::alone();
         node.run("HOTKEYS START METRICS 1 NET");
         node.run_words(&[b"EVAL", b"return redis.call('SET', 'inner', 1)", b"1", b"outer"]);
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_ends_with_its_time() {
+    fn hotkeys_session_stops_after_its_duration() {
         let mut node = Node::alone();
         node.expect(&[("HOTKEYS START METRICS 1 CPU DURATION 2", "+OK\r\n")]);
         node.wait_ms(5_000);
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_selected_slots_count() {
+    fn hotkeys_counts_only_the_selected_slots() {
         let mut host = Host::member(16_000);
         let mut wire = host.connect();
         let started = host.run(&mut wire, "HOTKEYS START METRICS 1 NET SLOTS 3 15495 2 1");

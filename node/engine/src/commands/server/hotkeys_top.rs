@@ -68,14 +68,14 @@ pub(super) const ROW: Command = Command::new("hotkeys|top", -3, Group::Server, t
     .with_categories(Category::KEYSPACE.union(Category::READ))
     .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"])
     .usage("<READS | WRITES | MEMORY> [COUNT count]")
-    .about("8.6.0", "Return the most read, most written or biggest keys of this node.");
+    .about("8.6.0", "Return this node's most read, most written or largest keys.");
 
 #[cfg(test)]
 mod tests {
     use crate::testing::{Host, Node};
 
     #[test]
-    fn keys_are_named_with_what_is_done_with_them() {
+    fn top_reads_and_writes_list_keys_with_their_stats() {
         let mut host = Host::alone();
         let mut wire = host.connect();
         host.run(&mut wire, "SET hot v");
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn the_biggest_keys_are_known_as_soon_as_they_are_written() {
+    fn top_memory_includes_a_large_key_as_soon_as_it_is_written() {
         let mut host = Host::alone();
         let mut wire = host.connect();
         host.run(&mut wire, &format!("SET big {}", "x".repeat(40_000)));
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_sees_the_keys_that_it_may_read() {
+    fn top_lists_only_keys_that_the_user_may_read() {
         let mut host = Host::alone();
         let mut wire = host.connect();
         host.run(&mut wire, &"GET a1\nGET b1\n".repeat(20));
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_words_are_refused() {
+    fn top_rejects_invalid_arguments() {
         Node::alone().expect(&[
             ("HOTKEYS TOP", "-ERR wrong number of arguments for 'hotkeys|top' command\r\n"),
             ("HOTKEYS TOP KEYS", "-ERR syntax error\r\n"),

@@ -23,7 +23,7 @@ pub(super) const TABLE: &[Command] = &[Command::new("info", -1, Group::Server, i
     .with_categories(Category::DANGEROUS)
     .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
     .usage("[section [section ...]]")
-    .about("1.0.0", "Describe the server: figures and statistics.")];
+    .about("1.0.0", "Return server status and statistics, by section.")];
 
 #[cfg(test)]
 mod tests {
@@ -31,7 +31,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn info_tells_sections_in_their_order_whatever_order_they_are_asked_for_in() {
+    fn info_sections_have_a_fixed_order() {
         let mut node = Node::alone();
         node.expect(&[
             ("SET k 1", "+OK\r\n"),
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn info_counts_calls_errors_and_their_times() {
+    fn info_counts_calls_errors_and_latencies() {
         let mut node = Node::alone();
         node.expect(&[
             ("GET k", "$-1\r\n"),
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_of_scripts_errors_are_counted_as_they_are_up_to_a_number() {
+    fn errorstats_sanitizes_script_error_codes_and_caps_their_number() {
         let mut node = Node::alone();
         let mut fail = |text: &[u8]| {
             node.run_words(&[b"EVAL", b"return redis.error_reply(ARGV[1])", b"0", text]);
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_is_too_short_counts_for_its_subcommand() {
+    fn arity_error_counts_as_a_rejected_call_of_the_subcommand() {
         let mut node = Node::alone();
         node.run("CONFIG GET");
         node.run("CONFIG NOSUCH");
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_test_suites_read_is_shown_to_those_who_name_it() {
+    fn debug_section_is_returned_only_when_named() {
         let mut node = Node::alone();
         assert!(!node.run("INFO everything").contains("eventloop_duration_cron_sum"));
         assert!(node.run("INFO debug").contains("eventloop_cmd_per_cycle_max:0\r\n"));

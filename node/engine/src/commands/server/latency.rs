@@ -114,21 +114,26 @@ pub(super) const TABLE: &[Command] = &[Command::container(
     "latency",
     Group::Server,
     &[
-        row("latency|doctor", 2, doctor).about("2.8.13", "Return what took long, and what to do about it."),
-        row("latency|graph", 3, graph).usage("event").about("2.8.13", "Draw how long an event took."),
+        row("latency|doctor", 2, doctor).about("2.8.13", "Analyze latency spikes and suggest fixes."),
+        row("latency|graph", 3, graph)
+            .usage("event")
+            .about("2.8.13", "Draw an ASCII graph of an event's latency samples."),
         help::row("latency|help", Group::Server, "2.8.13"),
         row("latency|histogram", -2, histogram)
             .usage("[command [command ...]]")
-            .about("7.0.0", "Return how many calls of commands took how long."),
-        row("latency|history", 3, history).usage("event").about("2.8.13", "Return how long an event took."),
-        row("latency|latest", 2, latest).about("2.8.13", "Return how long each event took lately."),
+            .about("7.0.0", "Return latency histograms for the given commands (all by default)."),
+        row("latency|history", 3, history)
+            .usage("event")
+            .about("2.8.13", "Return the latency samples of an event."),
+        row("latency|latest", 2, latest)
+            .about("2.8.13", "Return the latest and maximum latency of each event."),
         row("latency|reset", -2, reset)
             .tips(&["request_policy:all_nodes", "response_policy:agg_sum"])
             .usage("[event [event ...]]")
-            .about("2.8.13", "Forget how long events took, these or all."),
+            .about("2.8.13", "Clear the samples of the given events (all by default)."),
     ],
 )
-.about("2.8.13", "Commands about what took long.")];
+.about("2.8.13", "Inspect latency spikes and command latencies.")];
 
 #[cfg(test)]
 mod tests {
@@ -136,7 +141,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn events_are_shown_with_their_last_longest_and_all_their_times() {
+    fn latency_reports_latest_maximum_and_history_of_an_event() {
         let mut node = Node::alone();
         node.run("CONFIG SET latency-monitor-threshold 5");
         for us in [9_000, 7_000, 4_000] {
@@ -155,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn histograms_are_those_of_the_commands_asked_for() {
+    fn latency_histogram_returns_only_the_requested_commands() {
         let mut node = Node::alone();
         node.expect(&[
             ("GET k", "$-1\r\n"),

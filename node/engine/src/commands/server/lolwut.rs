@@ -27,4 +27,4 @@ fn lolwut(call: &mut Call<'_>) -> CommandResult {
 pub(super) const TABLE: &[Command] = &[Command::new("lolwut", -1, Group::Server, lolwut)
     .flags(Flags::READONLY.union(Flags::FAST))
     .usage("[VERSION version]")
-    .about("5.0.0", "Draw something, and show the version.")];
+    .about("5.0.0", "Print ASCII art and the server version.")];

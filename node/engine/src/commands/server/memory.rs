@@ -139,27 +139,27 @@ pub(super) const TABLE: &[Command] = &[Command::container(
     &[
         Command::new("memory|doctor", 2, Group::Server, doctor)
             .tips(SHARDS)
-            .about("4.0.0", "Return what is wrong about the use of memory."),
+            .about("4.0.0", "Report memory problems and suggest fixes."),
         help::row("memory|help", Group::Server, "4.0.0"),
         Command::new("memory|malloc-stats", 2, Group::Server, malloc_stats)
             .flags(Flags::LOADING)
             .tips(SHARDS)
-            .about("4.0.0", "Describe the allocator."),
+            .about("4.0.0", "Return the allocator's statistics."),
         Command::new("memory|purge", 2, Group::Server, purge)
             .flags(Flags::LOADING)
             .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-            .about("4.0.0", "Give unused memory back to the system."),
+            .about("4.0.0", "Release unused memory to the operating system."),
         Command::new("memory|stats", 2, Group::Server, stats)
             .tips(SHARDS)
-            .about("4.0.0", "Return what memory is used for."),
+            .about("4.0.0", "Return a breakdown of memory usage."),
         Command::new("memory|usage", -3, Group::Server, usage)
             .flags(Flags::READONLY)
             .keys(&[KeySpec::one(2, KeyFlags::RO)])
             .usage("key [SAMPLES count]")
-            .about("4.0.0", "Return how much memory a key takes."),
+            .about("4.0.0", "Return the number of bytes that a key and its value use."),
     ],
 )
-.about("4.0.0", "Commands about the use of memory.")];
+.about("4.0.0", "Inspect and reclaim memory.")];
 
 #[cfg(test)]
 mod tests {
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn usage_is_what_storing_the_key_has_taken() {
+    fn memory_usage_matches_the_allocated_bytes() {
         let mut node = Node::alone();
         // The first keys allocate the tables, which leaves capacity for more keys in the same slot.
         node.run("MSET {a}1 1 {a}2 1 {a}3 1 {a}4 1 {a}5 1 {a}6 1");
@@ -180,14 +180,17 @@ mod tests {
             node.run(&format!("SET {key} {value}"));
             let taken = node.core.keyspace.slab_bytes() - before;
             let shown = usage(&mut node, key);
-            assert!(shown.abs_diff(taken) <= 64, "{key}: {shown}, not {taken}");
+            assert!(
+                shown.abs_diff(taken) <= 64,
+                "{key}: MEMORY USAGE reported {shown} bytes, but {taken} were allocated"
+            );
         }
         node.run(&format!("SET large {}", "v".repeat(100_000)));
         assert!((100_000..100_300).contains(&usage(&mut node, "large")));
     }
 
     #[test]
-    fn usage_takes_a_number_of_samples_that_is_not_negative() {
+    fn memory_usage_validates_the_samples_option() {
         let mut node = Node::alone();
         node.expect(&[
             ("MEMORY USAGE none", "$-1\r\n"),
@@ -201,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn stats_tell_of_every_database_that_has_keys() {
+    fn memory_stats_includes_every_non_empty_database() {
         let mut node = Node::alone();
         assert!(node.run("MEMORY STATS").starts_with("*68\r\n$14\r\npeak.allocated\r\n:"));
         node.run("SET k v");

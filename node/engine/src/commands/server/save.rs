@@ -82,14 +82,14 @@ const SAVING: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::NO_ASYNC_
 pub(super) const TABLE: &[Command] = &[
     Command::new("save", 1, Group::Server, save)
         .flags(SAVING.union(Flags::NO_MULTI))
-        .about("1.0.0", "Save all keys to a file and answer when that is done."),
+        .about("1.0.0", "Write a snapshot to disk and reply when it is complete."),
     Command::new("bgsave", -1, Group::Server, bgsave)
         .flags(SAVING)
         .usage("[SCHEDULE | CANCEL]")
-        .about("1.0.0", "Save all keys to a file while others are served."),
+        .about("1.0.0", "Write a snapshot to disk in the background."),
     Command::new("lastsave", 1, Group::Server, lastsave)
         .flags(Flags::LOADING.union(Flags::STALE).union(Flags::FAST))
         .with_categories(Category::ADMIN.union(Category::DANGEROUS))
         .tips(&["nondeterministic_output"])
-        .about("1.0.0", "Return when all keys were last saved."),
+        .about("1.0.0", "Return the Unix time of the last successful save."),
 ];

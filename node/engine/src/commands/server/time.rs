@@ -16,7 +16,7 @@ fn time(call: &mut Call<'_>) -> CommandResult {
 pub(super) const TABLE: &[Command] = &[Command::new("time", 1, Group::Server, time)
     .flags(EVER.union(Flags::FAST))
     .tips(&["nondeterministic_output"])
-    .about("2.6.0", "Return the time: seconds, and microseconds of the current one.")];
+    .about("2.6.0", "Return the current Unix time as seconds and microseconds.")];
 
 #[cfg(test)]
 mod tests {

@@ -148,8 +148,8 @@ fn keep_partial_reply(call: &mut Call<'_>, first_gap: Mark, gaps: &[(u64, usize)
 
 pub(super) const TABLE: &[Command] = &[
     row("multi", 1, multi, FAST.union(Flags::NO_MULTI))
-        .about("1.2.0", "Queue the commands that follow, up to EXEC."),
+        .about("1.2.0", "Start a transaction. Commands are queued until EXEC."),
     row("exec", 1, exec, ALWAYS.union(Flags::SKIP_COMMANDLOG))
-        .about("1.2.0", "Run the queued commands together."),
-    row("discard", 1, discard, FAST).about("2.0.0", "Forget the queued commands."),
+        .about("1.2.0", "Run the queued commands atomically."),
+    row("discard", 1, discard, FAST).about("2.0.0", "Abort the transaction and drop its queued commands."),
 ];

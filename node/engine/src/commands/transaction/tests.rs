@@ -7,7 +7,7 @@ const QUEUED: &str = "+QUEUED\r\n";
 const ABORTED: &str = "-EXECABORT Transaction discarded because of previous errors.\r\n";
 
 #[test]
-fn queued_commands_run_together_and_fail_one_by_one() {
+fn exec_runs_all_queued_commands_even_if_one_fails() {
     let mut node = Node::alone();
     node.expect(&[
         ("EXEC", "-ERR EXEC without MULTI\r\n"),
@@ -32,7 +32,7 @@ fn queued_commands_run_together_and_fail_one_by_one() {
 }
 
 #[test]
-fn a_command_that_can_not_be_queued_spoils_the_transaction() {
+fn queueing_error_aborts_the_transaction() {
     for (words, error) in [
         ("NOSUCH x", "-ERR unknown command 'NOSUCH', with args beginning with: 'x' \r\n"),
         ("GET", "-ERR wrong number of arguments for 'get' command\r\n"),
@@ -64,7 +64,7 @@ fn a_command_that_can_not_be_queued_spoils_the_transaction() {
 }
 
 #[test]
-fn some_commands_are_not_queued() {
+fn reset_and_quit_are_not_queued() {
     let mut node = Node::alone();
     node.expect(&[("MULTI", "+OK\r\n"), ("RESET", "+RESET\r\n"), ("EXEC", "-ERR EXEC without MULTI\r\n")]);
     node.expect(&[("MULTI", "+OK\r\n"), ("QUIT", "+OK\r\n")]);
@@ -72,7 +72,7 @@ fn some_commands_are_not_queued() {
 }
 
 #[test]
-fn a_watched_key_that_changes_makes_exec_do_nothing() {
+fn change_to_a_watched_key_aborts_exec() {
     for (change, fails) in [
         ("SET k 1", true),
         ("DEL k", true),
@@ -98,7 +98,7 @@ fn a_watched_key_that_changes_makes_exec_do_nothing() {
 }
 
 #[test]
-fn watching_ends_with_unwatch_discard_exec_and_reset() {
+fn unwatch_discard_exec_and_reset_clear_watches() {
     for end in [&["UNWATCH"][..], &["MULTI", "DISCARD"], &["MULTI", "EXEC"], &["RESET"]] {
         let mut node = Node::alone();
         node.run("WATCH a b a");
@@ -114,7 +114,7 @@ fn watching_ends_with_unwatch_discard_exec_and_reset() {
 }
 
 #[test]
-fn a_key_that_expires_while_it_is_watched_counts_as_changed() {
+fn expiry_of_a_watched_key_counts_as_a_change() {
     let mut node = Node::alone();
     node.run("SET k v PX 10");
     node.run("WATCH k");
@@ -140,7 +140,7 @@ fn a_key_that_expires_while_it_is_watched_counts_as_changed() {
 }
 
 #[test]
-fn in_resp3_a_failed_exec_is_null() {
+fn aborted_exec_returns_null_in_resp3() {
     let mut node = Node::alone();
     node.protocol = Protocol::Resp3;
     node.run("WATCH k");
@@ -158,7 +158,7 @@ fn member(served: std::ops::Range<u16>) -> Node {
 }
 
 #[test]
-fn in_a_cluster_all_keys_of_a_transaction_lie_in_one_slot() {
+fn cluster_transaction_keys_must_share_one_slot() {
     const CROSSED: &str = "-CROSSSLOT Keys in request don't hash to the same slot\r\n";
     member(0..16_384).expect(&[
         ("MULTI", "+OK\r\n"),
@@ -178,7 +178,7 @@ fn in_a_cluster_all_keys_of_a_transaction_lie_in_one_slot() {
 }
 
 #[test]
-fn in_a_cluster_keys_of_others_are_refused_when_queued_and_when_run() {
+fn moved_is_checked_both_when_queueing_and_at_exec() {
     // Slot 15495.
     let moved = "-MOVED 15495 there:2\r\n";
     member(0..100).expect(&[("MULTI", "+OK\r\n"), ("SET a 1", moved), ("EXEC", ABORTED)]);
@@ -189,7 +189,7 @@ fn in_a_cluster_keys_of_others_are_refused_when_queued_and_when_run() {
 }
 
 #[test]
-fn replies_that_are_left_out_are_left_out_whole() {
+fn client_reply_skip_before_multi_skips_only_that_reply() {
     Node::alone().expect(&[
         ("MULTI", "+OK\r\n"),
         ("PING", QUEUED),
@@ -202,7 +202,7 @@ fn replies_that_are_left_out_are_left_out_whole() {
 }
 
 #[test]
-fn a_client_that_queues_without_end_is_dropped() {
+fn transaction_exceeding_the_query_buffer_limit_closes_the_client() {
     let mut host = Host::alone();
     host.core.server.config.client_query_buffer_limit = 10_000;
     let mut wire = host.connect();

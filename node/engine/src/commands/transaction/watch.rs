@@ -38,6 +38,6 @@ pub(super) const TABLE: &[Command] = &[
     row("watch", -2, watch, FAST.union(Flags::NO_MULTI))
         .usage("key [key ...]")
         .keys(&[KeySpec::range(1, -1, 1, KeyFlags::RO)])
-        .about("2.2.0", "Let EXEC do nothing if one of these keys is changed before."),
-    row("unwatch", 1, unwatch, FAST).about("2.2.0", "Watch no keys any more."),
+        .about("2.2.0", "Abort the next EXEC if any of these keys changes before then."),
+    row("unwatch", 1, unwatch, FAST).about("2.2.0", "Stop watching all keys."),
 ];

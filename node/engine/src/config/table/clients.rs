@@ -57,7 +57,7 @@ pub(super) const TABLE: &[Setting] = &[
     integer!("tcp-keepalive", tcp_keepalive, 0, INT).counts("s"),
     integer!("tcp-backlog", tcp_backlog, 0, INT).fixed(),
     inert("mptcp", "no", Allowed::Default("multipath TCP is not supported")).fixed(),
-    inert("socket-mark-id", "0", Allowed::Default("sockets are not marked")).fixed(),
+    inert("socket-mark-id", "0", Allowed::Default("socket marks are not supported")).fixed(),
     memory!("client-query-buffer-limit", client_query_buffer_limit, REQUEST_BYTES_MIN, SIZE),
     memory!("client-output-pause-bytes", client_output_pause_bytes, 0, SIZE),
     integer!("client-stall-timeout", client_stall_timeout, 0, INT).counts("s"),

@@ -5,8 +5,7 @@ use super::{Allowed, INT, Kind, LONG, SIZE, Setting, inert, row};
 const PORT: Allowed = Allowed::Range(0, 65_535);
 
 pub(super) const TABLE: &[Setting] = &[
-    inert("cluster-enabled", "no", Allowed::Default("members of a cluster are started by pycluster up"))
-        .fixed(),
+    inert("cluster-enabled", "no", Allowed::Default("cluster nodes are started by pycluster up")).fixed(),
     inert("cluster-node-timeout", "2000", Allowed::Range(0, LONG)).counts("ms").followed().kept(),
     inert("cluster-require-full-coverage", "no", Allowed::Flag).followed().kept(),
     inert("cluster-allow-reads-when-down", "no", Allowed::Flag),
@@ -25,7 +24,7 @@ pub(super) const TABLE: &[Setting] = &[
     inert("cluster-blacklist-ttl", "60", Allowed::Range(-INT - 1, INT)).counts("s"),
     inert("cluster-config-file", "nodes.conf", Allowed::Any).fixed(),
     inert("cluster-config-save-behavior", "sync", Allowed::Words(&["sync", "best-effort"])),
-    inert("cluster-databases", "1", Allowed::Default("a cluster has one database")).fixed(),
+    inert("cluster-databases", "1", Allowed::Default("cluster mode supports only one database")).fixed(),
     memory!("cluster-link-sendbuf-limit", cluster_link_sendbuf_limit, 0, SIZE),
     inert("cluster-manual-failover-timeout", "5000", Allowed::Range(1, INT)).counts("ms"),
     inert("cluster-migration-barrier", "1", Allowed::Range(0, INT)).followed(),

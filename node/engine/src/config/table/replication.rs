@@ -5,7 +5,7 @@ use crate::config::Consistency;
 use crate::config::kinds::parse_word;
 
 pub(super) const TABLE: &[Setting] = &[
-    inert("replicaof", "", Allowed::Default("who replicates whom is the cluster's to say"))
+    inert("replicaof", "", Allowed::Default("the cluster decides which primary a node replicates from"))
         .fixed()
         .alias("slaveof"),
     secret!("primaryauth", primary_auth).alias("masterauth"),
