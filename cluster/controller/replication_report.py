@@ -12,7 +12,9 @@ from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeId, ShardId
 def acknowledgement_waits(cluster_map: ClusterMap, node_states: NodeStates) -> dict[ShardId, str]:
     """Return the shards whose primaries cannot acknowledge writes, each with what it is waiting for."""
     return {
-        shard.shard_id: f"replicas to acknowledge writes (NOACK): {_cause(shard, fault, cluster_map, node_states)}"
+        shard.shard_id: (
+            f"replicas to acknowledge writes (NOACK): {_cause(shard, fault, cluster_map, node_states)}"
+        )
         for shard, fault in _faults(cluster_map, node_states)
         if fault.blocks_writes
     }

@@ -3,6 +3,7 @@
 ``scripts/upgrade`` runs this file; by its name it is no part of the other tests.
 """
 
+import subprocess
 import sys
 from contextlib import ExitStack
 from pathlib import Path
@@ -28,6 +29,18 @@ NODES, REPLICAS = 4, 1
 PASSWORD = "a password"
 ROLLING_TIMEOUT_S = 600
 HERE = Path(__file__).resolve().parents[2]
+
+
+@pytest.mark.parametrize("process", ["supervisor", "bus"])
+def test_running_process_can_import_the_new_modules_after_an_in_place_upgrade(
+    before: Path, process: str
+) -> None:
+    if not (before / "supervisor/tree/run.py").exists():
+        pytest.skip("the list of deferred imports is that of release 36cf50a3")
+    command = [before / ".venv/bin/python", Path(__file__).with_name("late_imports.py"), process, HERE]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == 0, done.stderr
+    assert any(line.startswith(f"{HERE}/bus/") for line in done.stdout.splitlines())
 
 
 @pytest.mark.timeout(0)

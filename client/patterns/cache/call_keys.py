@@ -121,7 +121,8 @@ def _check_auto_key(function_name: FunctionName, parameters: Mapping[str, inspec
     """Raise UsageError if a function's results depend on an object that may differ between processes."""
     if "self" in function_name.unrepresentable:
         raise UsageError(
-            f'{function_name.text} is bound to an object and needs an explicit key, such as key="user:{{user_id}}"'
+            f"{function_name.text} is bound to an object and needs an explicit key, "
+            'such as key="user:{user_id}"'
         )
     defaults = [
         name
@@ -139,7 +140,8 @@ def _check_auto_key(function_name: FunctionName, parameters: Mapping[str, inspec
         )
     if unrepresentable := [*function_name.unrepresentable, *defaults]:
         raise UsageError(
-            f"{function_name.text} depends on {' and '.join(unrepresentable)}, which may differ between processes; "
+            f"{function_name.text} depends on {' and '.join(unrepresentable)}, "
+            "which may differ between processes; "
             'pass an explicit key, such as key="user:{user_id}"'
         )
 

@@ -1,3 +1,4 @@
+import crcmod.predefined
 from hypothesis import given
 from hypothesis import strategies as st
 from unit.client.plan import A, B, C
@@ -5,27 +6,28 @@ from unit.client.plan import A, B, C
 from pycluster.client.address import Address
 from pycluster.client.routing.slot_cache import Shard, SlotCache, SlotRange
 from pycluster.client.slots import SLOT_COUNT, key_slot
+from pycluster.cluster import slots
+from pycluster.node import _engine
 
 braced = st.lists(st.sampled_from([b"{", b"}", b"a", b"\x00", b"tag"]), max_size=12).map(b"".join)
 
 
-def slow_key_slot(key: bytes) -> int:
-    """The specification read aloud: the tag first, then CRC16-XMODEM bit by bit."""
+crc16_xmodem = crcmod.predefined.mkCrcFun("xmodem")
+
+
+def reference_key_slot(key: bytes) -> int:
+    """The cluster specification's algorithm, with crcmod as an independent CRC16."""
     if b"{" in key:
         tag, brace, _ = key.split(b"{", 1)[1].partition(b"}")
         if brace and tag:
             key = tag
-    crc = 0
-    for byte in key:
-        crc ^= byte << 8
-        for _ in range(8):
-            crc = (crc << 1) ^ 0x1021 if crc & 0x8000 else crc << 1
-    return crc % (1 << 16) % SLOT_COUNT
+    return int(crc16_xmodem(key)) % SLOT_COUNT
 
 
 @given(st.one_of(st.binary(max_size=40), braced))
-def test_a_key_has_the_slot_of_the_specification(key: bytes) -> None:
-    assert key_slot(key) == slow_key_slot(key)
+def test_client_cluster_and_engine_compute_the_same_slot_as_crcmod(key: bytes) -> None:
+    expected = reference_key_slot(key)
+    assert (key_slot(key), slots.key_slot(key), _engine.key_slot(key)) == (expected, expected, expected)
 
 
 changes = st.one_of(
