@@ -1,13 +1,14 @@
-//! Compact lengths: what stands before an element of a packed sequence and before a part of a record.
+//! Compact length prefixes, used for the elements of a packed sequence and the parts of a record.
 //!
-//! A length below 254 is one byte. 254 says that two bytes follow, 255 that four do, the lowest first.
+//! A length below 254 takes one byte. The marker 254 is followed by a 2-byte length and the marker 255 by a
+//! 4-byte length, both little-endian.
 
 use std::ptr::NonNull;
 
 const TWO_BYTES: u8 = 254;
 const FOUR_BYTES: u8 = 255;
 
-/// Bytes that a length takes.
+/// Returns the encoded size of `length` in bytes.
 #[inline]
 pub const fn length_bytes(length: usize) -> usize {
     match length {
@@ -17,7 +18,7 @@ pub const fn length_bytes(length: usize) -> usize {
     }
 }
 
-/// A length as it is written, for instance as a piece of a splice.
+/// An encoded length, for example to pass to a splice.
 #[derive(Clone, Copy, Debug)]
 pub struct Prefix {
     bytes: [u8; 5],
@@ -25,7 +26,7 @@ pub struct Prefix {
 }
 
 impl Prefix {
-    /// A length, which is below 4 GiB, as everything is that a client can send.
+    /// Encodes `length`, which must be below 4 GiB. Everything that a client can send is smaller than that.
     #[inline]
     pub fn new(length: usize) -> Self {
         let [a, b, c, d] = (length as u32).to_le_bytes();
@@ -36,14 +37,15 @@ impl Prefix {
         }
     }
 
-    /// The bytes to write.
+    /// Returns the encoded bytes.
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes[..usize::from(self.count)]
     }
 }
 
-/// The length at the start of `bytes`, and the bytes it takes; panics if there is none.
+/// Decodes the length at the start of `bytes`. Returns the length and its encoded size. Panics if `bytes` is
+/// too short.
 #[inline]
 pub fn read_length(bytes: &[u8]) -> (usize, usize) {
     match bytes[0] {
@@ -53,13 +55,14 @@ pub fn read_length(bytes: &[u8]) -> (usize, usize) {
     }
 }
 
-/// The length at `place`, and the bytes it takes.
+/// Decodes the length at `place`. Returns the length and its encoded size.
 ///
 /// # Safety
-/// A whole length lies there.
+/// `place` must point to a complete encoded length.
 #[inline]
 pub unsafe fn length_at(place: NonNull<u8>) -> (usize, usize) {
-    // SAFETY: the first byte says how many follow, and the caller says that they do.
+    // SAFETY: the caller guarantees a complete encoded length at `place`, so the 2 or 4 bytes that follow a
+    // marker byte are readable. They are read without assuming alignment.
     unsafe {
         match place.read() {
             TWO_BYTES => (usize::from(u16::from_le(place.add(1).cast::<u16>().read_unaligned())), 3),
@@ -69,15 +72,16 @@ pub unsafe fn length_at(place: NonNull<u8>) -> (usize, usize) {
     }
 }
 
-/// Write a length, which is below 4 GiB, to `place`; returns where it ends.
+/// Encodes `length`, which must be below 4 GiB, at `place`. Returns a pointer just past the encoded length.
 ///
 /// # Safety
-/// There is room for [`length_bytes`] of it.
+/// `place` must be valid for writes of [`length_bytes`] bytes for this length.
 #[inline]
 pub unsafe fn write_length(place: NonNull<u8>, length: usize) -> NonNull<u8> {
     let prefix = Prefix::new(length);
     let bytes = prefix.as_bytes();
-    // SAFETY: these are as many bytes as `length_bytes` says.
+    // SAFETY: `bytes` is `length_bytes(length)` long, and the caller guarantees that much space at `place`.
+    // `bytes` is on this function's stack, so the ranges do not overlap.
     unsafe {
         place.copy_from_nonoverlapping(NonNull::from(bytes).cast(), bytes.len());
         place.add(bytes.len())
@@ -96,7 +100,8 @@ mod tests {
             assert_eq!(read_length(bytes), (length, length_bytes(length)));
             let mut block = [0u8; 5];
             let place = NonNull::from(&mut block).cast::<u8>();
-            // SAFETY: five bytes are room for any length.
+            // SAFETY: `block` has five bytes, the largest encoded size, and `length_at` reads the length that
+            // was just written.
             unsafe {
                 assert_eq!(write_length(place, length), place.add(bytes.len()));
                 assert_eq!(length_at(place), (length, bytes.len()));

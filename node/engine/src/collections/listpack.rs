@@ -1,10 +1,12 @@
-//! Listpacks: sequences of short elements in one run of bytes, in the layout of Redis's.
+//! Redis's listpack format: a sequence of short elements in one contiguous buffer.
 //!
-//! A listpack is its length in bytes (four, little endian), its number of elements (two; `0xffff` when there are more
-//! than they hold), the elements, and `0xff`. An element is its encoding and its bytes, then the length of these in
-//! one to five bytes that are read from the back, so that a listpack can be walked from both ends. A string that is a
-//! canonical integer is kept as one. RDB files hold this form. Blocks of a stream lie in it also in memory, because a
-//! stream's nodes end, and so what approximate trimming leaves, where Redis's listpacks reach their limits.
+//! A listpack consists of its total size (4 bytes, little-endian), its element count (2 bytes; `0xffff` if
+//! the count does not fit), the elements, and the terminator `0xff`. An element is an encoding header and the
+//! data, followed by their combined length (`backlen`, 1 to 5 bytes, read backwards), so a listpack can be
+//! traversed from either end. A string that is a canonical integer is stored as an integer.
+//!
+//! RDB files use this format. Stream blocks also use it in memory, so that they fill up at the same entries
+//! as Redis's stream nodes. Those boundaries determine the result of approximate trimming.
 
 use crate::resp::parse_i64;
 
@@ -12,16 +14,16 @@ const HEADER_BYTES: usize = 6;
 const END: u8 = 0xff;
 const EMPTY: [u8; HEADER_BYTES + 1] = [HEADER_BYTES as u8 + 1, 0, 0, 0, 0, 0, END];
 
-/// The header's count of elements when it is not known.
+/// The element count in the header when the real count does not fit.
 const COUNT_UNKNOWN: u16 = u16::MAX;
 
-/// Digits of the longest 64-bit integer, its sign included.
+/// Maximum length of a 64-bit integer in decimal, including the sign.
 const INTEGER_BYTES_MAX: usize = 20;
 
-/// The most bytes that an element takes besides a string's own.
+/// Maximum encoded size of an element, excluding string data.
 const OVERHEAD_BYTES_MAX: usize = 10;
 
-/// One element.
+/// A decoded listpack element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Element<'a> {
     Int(i64),
@@ -29,7 +31,7 @@ pub enum Element<'a> {
 }
 
 impl Element<'_> {
-    /// Whether the element is this string.
+    /// Returns true if the element equals the string `bytes`.
     #[inline]
     pub fn is(&self, bytes: &[u8]) -> bool {
         match self {
@@ -38,7 +40,7 @@ impl Element<'_> {
         }
     }
 
-    /// The element as a string of its own.
+    /// Returns the element as an owned byte string.
     pub fn to_vec(&self) -> Vec<u8> {
         match self {
             Self::Bytes(bytes) => bytes.to_vec(),
@@ -47,44 +49,44 @@ impl Element<'_> {
     }
 }
 
-/// A listpack that can be added to.
+/// An owned listpack that supports appending.
 #[derive(Clone, Debug)]
 pub struct Listpack(Vec<u8>);
 
 impl Listpack {
-    /// An empty listpack with room for `bytes` bytes of elements.
+    /// Creates an empty listpack with capacity for `bytes` bytes of elements.
     pub fn with_room(bytes: usize) -> Self {
         Self::in_buffer(Vec::with_capacity(EMPTY.len() + bytes))
     }
 
-    /// An empty listpack in a buffer, whatever that has.
+    /// Creates an empty listpack that reuses `buffer`, discarding its contents.
     pub fn in_buffer(mut buffer: Vec<u8>) -> Self {
         buffer.clear();
         buffer.extend_from_slice(&EMPTY);
         Self(buffer)
     }
 
-    /// The listpack as a buffer.
+    /// Returns the underlying buffer.
     pub fn into_bytes(self) -> Vec<u8> {
         self.0
     }
 
-    /// The listpack of these bytes.
+    /// Creates a listpack from a copy of its encoded bytes.
     pub fn of_bytes(bytes: &[u8]) -> Self {
         Self(bytes.to_vec())
     }
 
-    /// All bytes of the listpack.
+    /// Returns the complete encoding, including the header and the terminator.
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// Bytes of memory allocated for the listpack.
+    /// Returns the capacity of the buffer in bytes.
     pub fn allocated_bytes(&self) -> usize {
         self.0.capacity()
     }
 
-    /// Add elements at the end, as `write` puts them there.
+    /// Appends the elements that `write` emits, then updates the header.
     #[inline]
     pub fn append(&mut self, write: impl FnOnce(&mut Appender<'_>)) {
         self.0.pop();
@@ -100,7 +102,7 @@ impl Listpack {
         self.note_length();
     }
 
-    /// Replace the integer at `at` by another.
+    /// Replaces the integer at offset `at`.
     pub fn set_int(&mut self, at: usize, value: i64) {
         if !overwrite_int(&mut self.0, at, value) {
             let end = skip(&self.0, at);
@@ -115,21 +117,21 @@ impl Listpack {
     }
 }
 
-/// Writes elements to the end of a listpack.
+/// Appends elements to a listpack.
 pub struct Appender<'a> {
     pack: &'a mut Vec<u8>,
     count: usize,
 }
 
 impl Appender<'_> {
-    /// Add an integer.
+    /// Appends an integer.
     #[inline]
     pub fn int(&mut self, value: i64) {
         self.count += 1;
         push_int(self.pack, value);
     }
 
-    /// Add a string.
+    /// Appends a string, encoded as an integer if it is a canonical one.
     #[inline]
     pub fn string(&mut self, bytes: &[u8]) {
         if bytes.len() <= INTEGER_BYTES_MAX
@@ -159,7 +161,8 @@ impl Appender<'_> {
     }
 }
 
-/// Replace the integer at `at` by another if that takes as many bytes; false if it does not, and nothing has changed.
+/// Overwrites the integer at offset `at` in place if the new encoding has the same size. Otherwise returns
+/// false and changes nothing.
 pub fn overwrite_int(pack: &mut [u8], at: usize, value: i64) -> bool {
     let end = skip(pack, at);
     let encoded = encoded_int(value);
@@ -176,7 +179,7 @@ fn encoded_int(value: i64) -> Vec<u8> {
     encoded
 }
 
-/// Add an integer in the shortest form that holds it.
+/// Appends an integer in its shortest encoding.
 #[inline]
 fn push_int(pack: &mut Vec<u8>, value: i64) {
     let wide = value.to_le_bytes();
@@ -197,7 +200,7 @@ fn push_int(pack: &mut Vec<u8>, value: i64) {
     }
 }
 
-/// Add the length of an element that was just written, without this length itself.
+/// Appends the `backlen` of the element just written. `length` excludes the `backlen` itself.
 #[inline]
 fn push_back_length(pack: &mut Vec<u8>, length: usize) {
     let bytes = back_length_bytes(length);
@@ -207,12 +210,12 @@ fn push_back_length(pack: &mut Vec<u8>, length: usize) {
     }
 }
 
-/// How many bytes an element's length takes behind it.
+/// Returns the size of the `backlen` for an element of `length` bytes.
 #[inline]
 fn back_length_bytes(length: usize) -> usize {
     match length {
         0..=0x7f => 1,
-        // Redis goes on to three bytes one earlier than it must.
+        // Redis switches to three bytes at 0x3fff, one value earlier than necessary.
         0x80..0x3fff => 2,
         0x3fff..0x1f_ffff => 3,
         0x1f_ffff..0xfff_ffff => 4,
@@ -220,21 +223,21 @@ fn back_length_bytes(length: usize) -> usize {
     }
 }
 
-/// Where the first element is.
+/// Offset of the first element.
 pub const FIRST: usize = HEADER_BYTES;
 
-/// Whether all elements lie before `at`.
+/// Returns true if `at` is the offset of the terminator.
 #[inline]
 pub fn is_end(pack: &[u8], at: usize) -> bool {
     pack[at] == END
 }
 
-/// Where the listpack's last element ends.
+/// Returns the offset just past the last element.
 pub fn end(pack: &[u8]) -> usize {
     pack.len() - 1
 }
 
-/// The element at `at`, and where the next one is.
+/// Returns the element at offset `at` and the offset of the next element.
 #[inline]
 pub fn read(pack: &[u8], at: usize) -> (Element<'_>, usize) {
     let head = pack[at];
@@ -266,7 +269,7 @@ pub fn read(pack: &[u8], at: usize) -> (Element<'_>, usize) {
     }
 }
 
-/// The integer at `at`, and where the next element is.
+/// Returns the integer at offset `at` and the offset of the next element.
 #[inline]
 pub fn read_int(pack: &[u8], at: usize) -> (i64, usize) {
     let (element, next) = read(pack, at);
@@ -276,13 +279,13 @@ pub fn read_int(pack: &[u8], at: usize) -> (i64, usize) {
     }
 }
 
-/// Where the element behind the one at `at` is.
+/// Returns the offset of the element that follows the one at `at`.
 #[inline]
 pub fn skip(pack: &[u8], at: usize) -> usize {
     read(pack, at).1
 }
 
-/// Where the element starts that ends at `end`.
+/// Returns the offset of the element that ends at `end`.
 #[inline]
 pub fn previous(pack: &[u8], end: usize) -> usize {
     let mut length = 0;

@@ -1,8 +1,9 @@
-//! Collections: the structures behind hashes, lists, sets, sorted sets and streams.
+//! The data structures for hashes, lists, sets, sorted sets and streams.
 //!
-//! A small collection is *packed*: bytes that lie in its key's entry, edited by splices. A large one is an [`Object`]
-//! whose parts lie in blocks of the keyspace's slab allocator, most of them records that a [`RecordTable`] finds. Which
-//! of them a value is does not follow Redis's thresholds; those decide what OBJECT ENCODING says.
+//! A small collection is *packed*: it is stored as bytes inline in its keyspace entry and edited with
+//! splices. A large collection is an [`Object`] whose parts are blocks from the keyspace's slab allocator,
+//! mostly records indexed by a [`RecordTable`]. The choice of representation is independent of Redis's
+//! encoding thresholds, which only determine what OBJECT ENCODING reports.
 
 mod hash;
 pub mod length;
@@ -26,11 +27,11 @@ pub use set::{
 
 use crate::keyspace::ValueType;
 
-/// The longest collection that is kept packed in its entry: in a longer one, finding and moving bytes would cost more
-/// than a structure does.
+/// The maximum size of a packed collection. Above this size, linear searches and byte moves cost more than an
+/// indexed structure.
 pub const PACKED_BYTES_MAX: usize = 4 << 10;
 
-/// What OBJECT ENCODING says of a packed collection.
+/// Returns the name that OBJECT ENCODING reports for a packed collection.
 pub fn packed_encoding_name(value_type: ValueType, bytes: &[u8], flag: bool) -> &'static str {
     match value_type {
         ValueType::Set => set::packed_encoding(bytes, flag).name(),

@@ -7,12 +7,12 @@ use super::{HashObject, SetObject};
 use crate::keyspace::{KeyHasher, ValueType};
 use crate::memory::SlabAllocator;
 
-/// What makes an object large.
+/// Thresholds for [`Object::is_large`].
 const LARGE_MEMBERS: usize = 2_048;
 const LARGE_BYTES: usize = 64 << 10;
 
-/// A collection too large to lie in its key's entry. Dropping one leaks its blocks: empty it with
-/// [`Object::free_step`] first.
+/// A collection that is too large to be stored inline in its keyspace entry. Dropping it leaks its blocks, so
+/// empty it with [`Object::free_step`] first.
 #[derive(Debug)]
 pub enum Object {
     List(List),
@@ -22,16 +22,16 @@ pub enum Object {
     SortedSet(SortedSet),
 }
 
-/// An object to be changed, with what that takes.
+/// A mutable object, with the allocator and the hasher needed to modify it.
 pub struct ObjectMut<'a> {
     pub object: &'a mut Object,
     pub slabs: &'a mut SlabAllocator,
-    /// Hashes members, keyed as keys are.
+    /// Hashes members, with the same secret seed as the keyspace.
     pub hasher: &'a KeyHasher,
 }
 
 impl Object {
-    /// What TYPE says.
+    /// Returns the type that TYPE reports.
     pub fn value_type(&self) -> ValueType {
         match self {
             Self::List(_) => ValueType::List,
@@ -42,7 +42,7 @@ impl Object {
         }
     }
 
-    /// Number of members; of a stream, also what its groups have pending.
+    /// Returns the number of members. For a stream, this includes the pending entries of its consumer groups.
     pub fn len(&self) -> usize {
         match self {
             Self::List(list) => list.len(),
@@ -53,12 +53,12 @@ impl Object {
         }
     }
 
-    /// Whether there are no members; such an object is not kept under a key, unless it is a stream.
+    /// Returns true if there are no members. Only a stream can stay in the keyspace while empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// What OBJECT ENCODING says.
+    /// Returns the name that OBJECT ENCODING reports.
     pub fn encoding_name(&self) -> &'static str {
         match self {
             Self::List(list) if list.is_quicklist() => "quicklist",
@@ -72,7 +72,7 @@ impl Object {
         }
     }
 
-    /// The hash, if it is one.
+    /// Returns the hash, or `None` for another type.
     pub fn hash(&self) -> Option<&HashObject> {
         match self {
             Self::Hash(hash) => Some(hash),
@@ -80,7 +80,7 @@ impl Object {
         }
     }
 
-    /// Number of fields that expire, if it is a hash.
+    /// Returns the number of hash fields with an expiry, or 0 for another type.
     pub fn volatile_fields(&self) -> usize {
         match self {
             Self::Hash(hash) => hash.volatile_len(),
@@ -88,7 +88,7 @@ impl Object {
         }
     }
 
-    /// Bytes of memory it takes beside the enum itself.
+    /// Returns the memory usage in bytes, excluding the enum itself.
     pub fn memory_bytes(&self) -> usize {
         match self {
             Self::List(list) => list.memory_bytes() - size_of_val(list),
@@ -99,13 +99,13 @@ impl Object {
         }
     }
 
-    /// Whether it takes long to write or to copy it.
+    /// Returns true if the object is slow to serialize or copy.
     pub fn is_large(&self) -> bool {
-        // Telling the bytes of some takes a look at each of their parts.
+        // Check the length first: for some types, `memory_bytes` has to visit every part.
         self.len() > LARGE_MEMBERS || self.memory_bytes() > LARGE_BYTES
     }
 
-    /// A copy that shares nothing with it.
+    /// Returns a deep copy.
     pub fn duplicate(&self, slabs: &mut SlabAllocator, _hasher: &KeyHasher) -> Self {
         match self {
             Self::List(list) => Self::List(list.duplicate(slabs)),
@@ -116,7 +116,7 @@ impl Object {
         }
     }
 
-    /// Free up to `budget` members; true when none is left, and nothing that they lay in.
+    /// Frees up to `budget` members. Returns true when all members and their containers are freed.
     pub fn free_step(&mut self, slabs: &mut SlabAllocator, budget: usize) -> bool {
         match self {
             Self::List(list) => list.free_step(slabs, budget),
@@ -127,7 +127,7 @@ impl Object {
         }
     }
 
-    /// The sorted set that it is.
+    /// Returns the sorted set, or `None` for another type.
     #[inline]
     pub fn as_sorted_set(&self) -> Option<&SortedSet> {
         match self {
@@ -136,7 +136,7 @@ impl Object {
         }
     }
 
-    /// The list that it is.
+    /// Returns the list, or `None` for another type.
     #[inline]
     pub fn as_list(&self) -> Option<&List> {
         match self {
@@ -147,7 +147,7 @@ impl Object {
 }
 
 impl<'a> ObjectMut<'a> {
-    /// The list that it is, and what its nodes lie in.
+    /// Returns the list and its allocator, or `None` for another type.
     #[inline]
     pub fn into_list(self) -> Option<(&'a mut List, &'a mut SlabAllocator)> {
         match self.object {
@@ -156,7 +156,7 @@ impl<'a> ObjectMut<'a> {
         }
     }
 
-    /// The sorted set that it is, and what its records lie in.
+    /// Returns the sorted set and its allocator, or `None` for another type.
     #[inline]
     pub fn into_sorted_set(self) -> Option<(&'a mut SortedSet, &'a mut SlabAllocator)> {
         match self.object {
@@ -165,7 +165,7 @@ impl<'a> ObjectMut<'a> {
         }
     }
 
-    /// The hash and the allocator; panics if the object is of another type.
+    /// Returns the hash and its allocator. Panics if the object is of another type.
     #[inline]
     pub fn hash(&mut self) -> (&mut HashObject, &mut SlabAllocator) {
         match &mut *self.object {
@@ -174,7 +174,7 @@ impl<'a> ObjectMut<'a> {
         }
     }
 
-    /// The set and the allocator; panics if the object is of another type.
+    /// Returns the set and its allocator. Panics if the object is of another type.
     #[inline]
     pub fn set(&mut self) -> (&mut SetObject, &mut SlabAllocator) {
         match &mut *self.object {

@@ -1,49 +1,52 @@
-//! Packed sequences: the elements of a small collection, one behind the other, each behind its compact length.
+//! Packed sequences: the elements of a small collection stored contiguously, each prefixed with its compact
+//! length.
 //!
-//! A hash is packed as field, value, field, value; a set as its members. Nothing says how many there are: a search
-//! walks over the others anyway. Changes are [`Splice`]s, which the keyspace applies to the entry.
+//! A hash is packed as alternating fields and values, a set as its members. The element count is not stored,
+//! because a search scans the sequence anyway. Modifications are expressed as [`Splice`]s, which the keyspace
+//! applies to the entry.
 
 use super::length::{Prefix, length_bytes, read_length};
 use crate::keyspace::Splice;
 
-/// An element where it lies in its sequence.
+/// An element and its byte range in the sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Element<'a> {
     pub bytes: &'a [u8],
-    /// Where the element begins, with its length.
+    /// Offset of the element's length prefix.
     pub start: usize,
-    /// Where the next one begins.
+    /// Offset of the next element.
     pub end: usize,
 }
 
 impl Element<'_> {
-    /// The change that removes the element.
+    /// Returns the splice that removes the element.
     #[inline]
     pub fn removal(&self) -> Splice<'static> {
         Splice { at: self.start, remove: self.end - self.start, insert: &[] }
     }
 
-    /// The change that puts another in its place, to be given as its [`Prefix`] and its bytes.
+    /// Returns the splice that replaces the element. `insert` is the new element's [`Prefix`] followed by its
+    /// bytes.
     #[inline]
     pub fn replacement<'p>(&self, insert: &'p [&'p [u8]]) -> Splice<'p> {
         Splice { at: self.start, remove: self.end - self.start, insert }
     }
 }
 
-/// Bytes that an element of `length` bytes takes in a sequence.
+/// Returns the encoded size of an element of `length` bytes.
 #[inline]
 pub const fn element_bytes(length: usize) -> usize {
     length_bytes(length) + length
 }
 
-/// Append an element.
+/// Appends an element.
 #[inline]
 pub fn push(out: &mut Vec<u8>, element: &[u8]) {
     out.extend_from_slice(Prefix::new(element.len()).as_bytes());
     out.extend_from_slice(element);
 }
 
-/// The element that begins at `at`, or `None` at the end.
+/// Returns the element at offset `at`, or `None` at the end of the sequence.
 #[inline]
 pub fn element_at(packed: &[u8], at: usize) -> Option<Element<'_>> {
     if at >= packed.len() {
@@ -55,19 +58,19 @@ pub fn element_at(packed: &[u8], at: usize) -> Option<Element<'_>> {
     Some(Element { bytes: &packed[start..end], start: at, end })
 }
 
-/// All elements in order.
+/// Iterates over all elements in order.
 #[inline]
 pub fn elements(packed: &[u8]) -> Elements<'_> {
     Elements { packed, at: 0 }
 }
 
-/// The elements from place `at` on, where one begins.
+/// Iterates from offset `at`, which must be an element boundary.
 #[inline]
 pub fn elements_from(packed: &[u8], at: usize) -> Elements<'_> {
     Elements { packed, at }
 }
 
-/// Number of elements. Walks over all of them.
+/// Counts the elements by scanning the entire sequence.
 pub fn count(packed: &[u8]) -> usize {
     let mut at = 0;
     let mut count = 0;
@@ -79,16 +82,17 @@ pub fn count(packed: &[u8]) -> usize {
     count
 }
 
-/// The element at `index`.
+/// Returns the element at `index`.
 #[inline]
 pub fn nth(packed: &[u8], index: usize) -> Option<Element<'_>> {
     elements(packed).nth(index)
 }
 
-/// Look for an element among every `stride`-th, the first included: with 2 among a hash's fields, with 1 among all.
+/// Searches every `stride`-th element for `wanted`, starting with the first. A stride of 2 searches the field
+/// names of a hash, and 1 searches all elements.
 ///
 /// # Errors
-/// How many there are, when none is equal to `wanted`.
+/// If there is no match, returns the number of elements compared.
 #[inline]
 pub fn find<'a>(packed: &'a [u8], wanted: &[u8], stride: usize) -> Result<Element<'a>, usize> {
     let mut at = 0;

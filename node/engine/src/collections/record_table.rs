@@ -1,4 +1,5 @@
-//! A hash table of records in slabs: the fields of a large hash, the members of a large set or sorted set.
+//! A hash table of slab-allocated records. It stores the fields of a large hash and the members of a large
+//! set or sorted set.
 
 use std::marker::PhantomData;
 use std::ptr::NonNull;
@@ -8,133 +9,137 @@ use crate::keyspace::table::Table;
 use crate::keyspace::{Cell, KeyHasher, prefetch};
 use crate::memory::SlabAllocator;
 
-/// How records of one kind lie in memory.
+/// The memory layout of one kind of record.
 ///
 /// # Safety
-/// For every view, `write` fills no more than the `size` bytes it is given, and `read` of a cell with that record,
-/// volatile exactly if `is_volatile` is true for it, gives an equal view, whose `key` and `size` are the same.
+/// For every view, `write` must write at most `size` bytes. Calling `read` on a cell that points to the
+/// written record, and whose volatile flag equals `is_volatile`, must return an equal view with the same
+/// `key` and `size`.
 pub unsafe trait Record {
-    /// A record as its users see it, borrowed from where it lies, or from elsewhere when it is to be written.
+    /// The decoded form of a record. It borrows from the stored record after `read`, or from the caller's
+    /// data for `write`.
     type View<'a>: Copy;
 
-    /// The record of a cell.
+    /// Decodes the record that `cell` points to.
     ///
     /// # Safety
-    /// The cell points to a live record of this kind, which stays as it is during `'a`.
+    /// `cell` must point to a live record of this kind that is not modified or freed during `'a`.
     unsafe fn read<'a>(cell: Cell) -> Self::View<'a>;
 
-    /// What the record is found by.
+    /// Returns the lookup key of the record.
     fn key<'r>(view: &'r Self::View<'_>) -> &'r [u8];
 
-    /// Bytes of the record, at least one.
+    /// Returns the encoded size in bytes, which is at least 1.
     fn size(view: Self::View<'_>) -> usize;
 
-    /// Whether the table counts the record among the volatile ones.
+    /// Returns true if the table should flag the record as volatile (having an expiry).
     fn is_volatile(_view: Self::View<'_>) -> bool {
         false
     }
 
-    /// Write the record.
+    /// Encodes the record into `block`.
     ///
     /// # Safety
-    /// `block` is aligned to eight bytes and has room for `size(view)`; nothing of the view lies in it.
+    /// `block` must be 8-byte aligned, valid for writes of `size(view)` bytes, and must not overlap the data
+    /// that `view` borrows.
     unsafe fn write(view: Self::View<'_>, block: NonNull<u8>);
 }
 
-/// Records found by their keys, each in a block of its own.
+/// A hash table in which each record has its own slab block.
 ///
-/// It owns its records, but not the allocator they lie in, which is passed in and must always be the same. A table
-/// that is dropped before [`free_step`](Self::free_step) has emptied it leaks them. Changes cost the same however large
-/// the table is.
+/// The table owns its records but not the allocator, and every method must be given the same allocator.
+/// Dropping the table before [`free_step`](Self::free_step) has emptied it leaks the records. The cost of a
+/// modification does not depend on the size of the table.
 pub struct RecordTable<R> {
     table: Table,
     hasher: KeyHasher,
-    /// Bytes of the records' blocks.
+    /// Total size of the records' blocks.
     record_bytes: usize,
     records: PhantomData<R>,
 }
 
-// SAFETY: the pointers in the table lead to records that belong to it alone.
+// SAFETY: the table exclusively owns the records that its cells point to, so they move to the other thread
+// with it.
 unsafe impl<R> Send for RecordTable<R> {}
 
 impl<R: Record> RecordTable<R> {
-    /// An empty table.
+    /// Creates an empty table.
     pub fn new(hasher: &KeyHasher) -> Self {
         Self { table: Table::EMPTY, hasher: hasher.clone(), record_bytes: 0, records: PhantomData }
     }
 
-    /// Number of records.
     #[inline]
     pub fn len(&self) -> usize {
         self.table.len()
     }
 
-    /// Whether there are no records.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Number of volatile records.
+    /// Returns the number of volatile records.
     #[inline]
     pub fn volatile_len(&self) -> usize {
         self.table.volatile_len()
     }
 
-    /// Bytes of memory in use, records and all. Takes some 100 us for 10 M records.
+    /// Returns the memory usage in bytes, including the records. Takes about 100 us for 10 million records.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.table.memory_bytes() + self.record_bytes
     }
 
-    /// The hash function, for a table that is to hold some of the same records.
+    /// Returns the hasher, for creating another table that will hold some of the same records.
     pub fn hasher(&self) -> &KeyHasher {
         &self.hasher
     }
 
-    /// The record of a key.
+    /// Returns the record for `key`.
     #[inline]
     pub fn find(&self, key: &[u8]) -> Option<R::View<'_>> {
         self.find_cell(key).map(|cell| self.view(cell))
     }
 
-    /// The cell of a key, for callers that keep pointers to records. A record stays where it is until it is put again
-    /// or removed.
+    /// Returns the cell for `key`, for callers that keep pointers to records. A record keeps its address
+    /// until it is replaced, relocated or removed.
     #[inline]
     pub fn find_cell(&self, key: &[u8]) -> Option<Cell> {
         self.table.find(self.hasher.hash(key), has_key::<R>(key))
     }
 
-    /// Whether there is a record of a key.
+    /// Returns true if the table has a record for `key`.
     #[inline]
     pub fn contains(&self, key: &[u8]) -> bool {
         self.find_cell(key).is_some()
     }
 
-    /// Add a record, whose key must not be in the table; returns its cell.
+    /// Inserts a record and returns its cell. The key must not be in the table yet.
     pub fn insert(&mut self, slabs: &mut SlabAllocator, new: R::View<'_>) -> Cell {
         self.insert_hashed(slabs, self.hasher.hash(R::key(&new)), new)
     }
 
-    /// Add a record, or put it into the place of the one with its key; true if it is new.
+    /// Inserts a record, or replaces the record with the same key. Returns true if the key is new.
     #[inline]
     pub fn put(&mut self, slabs: &mut SlabAllocator, new: R::View<'_>) -> bool {
         let hash = self.hasher.hash(R::key(&new));
         let record_bytes = &mut self.record_bytes;
         let replaced = self.table.update(hash, has_key::<R>(R::key(&new)), |cell| {
-            // SAFETY: the table's cells point to live records; the view ends before the record is overwritten.
+            // SAFETY: every cell of the table points to a live `R` record. The view is dropped before the
+            // record is overwritten or freed.
             let old_size = R::size(unsafe { R::read(cell) });
             let (old_bytes, new_bytes) =
                 (SlabAllocator::usable_bytes(old_size), SlabAllocator::usable_bytes(R::size(new)));
             let volatile = R::is_volatile(new);
             if old_bytes == new_bytes {
-                // SAFETY: the block has the size that the new record needs; what is written came from outside, as the
-                // table is borrowed mutably.
+                // SAFETY: the old and new records have the same size class, so the aligned slab block is
+                // large enough. `new` cannot borrow from the block, because the table is borrowed mutably.
                 unsafe { R::write(new, cell.pointer()) };
                 return cell.with_volatile(volatile);
             }
             *record_bytes = *record_bytes - old_bytes + new_bytes;
             let block = write_record::<R>(slabs, new);
-            // SAFETY: the block was allocated for a record of this size, and the cell forgets it.
+            // SAFETY: the old block was allocated from `slabs` for a record of `old_size`. The cell is
+            // redirected to the new block, so the table does not use the old one again.
             unsafe { slabs.free(cell.pointer(), old_size) };
             cell.moved_to(block).with_volatile(volatile)
         });
@@ -144,7 +149,8 @@ impl<R: Record> RecordTable<R> {
         replaced.is_none()
     }
 
-    /// Replace the record of a key by what `change`, which leaves the key alone, makes of it; false if there is none.
+    /// Applies `change` to the record for `key` and stores the result. `change` must not alter the key.
+    /// Returns false if there is no such record.
     pub fn change(
         &mut self,
         slabs: &mut SlabAllocator,
@@ -153,7 +159,8 @@ impl<R: Record> RecordTable<R> {
     ) -> bool {
         let record_bytes = &mut self.record_bytes;
         let changed = self.table.update(self.hasher.hash(key), has_key::<R>(key), |cell| {
-            // SAFETY: the table's cells point to live records; both views end before the old record is freed.
+            // SAFETY: every cell of the table points to a live `R` record. `old` and `new` are last used
+            // before the old block is freed.
             let old = unsafe { R::read(cell) };
             let old_size = R::size(old);
             let mut new = old;
@@ -163,14 +170,16 @@ impl<R: Record> RecordTable<R> {
             *record_bytes -= SlabAllocator::usable_bytes(old_size);
             let volatile = R::is_volatile(new);
             let block = write_record::<R>(slabs, new);
-            // SAFETY: the block was allocated for a record of this size, and the cell forgets it.
+            // SAFETY: the old block was allocated from `slabs` for a record of `old_size`, and its data has
+            // been copied. The cell is redirected to the new block, so the table does not use the old one
+            // again.
             unsafe { slabs.free(cell.pointer(), old_size) };
             cell.moved_to(block).with_volatile(volatile)
         });
         changed.is_some()
     }
 
-    /// Add a record unless there is one with its key; true if it is new.
+    /// Inserts a record unless its key is already present. Returns true if it was inserted.
     #[inline]
     pub fn insert_if_missing(&mut self, slabs: &mut SlabAllocator, new: R::View<'_>) -> bool {
         let hash = self.hasher.hash(R::key(&new));
@@ -186,17 +195,19 @@ impl<R: Record> RecordTable<R> {
         self.record_bytes += SlabAllocator::usable_bytes(R::size(new));
         let cell = Cell::new(hash, block, R::is_volatile(new));
         let hasher = &self.hasher;
-        // SAFETY: the cells that the table shows are its own, of live records.
+        // SAFETY: the table only passes its own cells to the rehash callback, and they all point to live `R`
+        // records.
         self.table.insert(slabs, hash, cell, |cell| hasher.hash(R::key(&unsafe { R::read(cell) })));
         cell
     }
 
-    /// Remove the record of a key; false if there is none.
+    /// Removes the record for `key`. Returns false if there is none.
     pub fn remove(&mut self, slabs: &mut SlabAllocator, key: &[u8]) -> bool {
         self.remove_with(slabs, key, |_| ()).is_some()
     }
 
-    /// Remove the record of a key after showing it to `last_look`; `None` if there is none.
+    /// Removes the record for `key`, passing it to `last_look` before it is freed. Returns `None` if there is
+    /// no such record.
     pub fn remove_with<T>(
         &mut self,
         slabs: &mut SlabAllocator,
@@ -204,26 +215,30 @@ impl<R: Record> RecordTable<R> {
         last_look: impl FnOnce(R::View<'_>) -> T,
     ) -> Option<T> {
         let cell = self.table.remove(slabs, self.hasher.hash(key), has_key::<R>(key))?;
-        // SAFETY: the record is alive until the next line.
+        // SAFETY: the cell was just removed from the table, and its record stays live until `free_record`
+        // below. The view cannot escape the callback.
         let answer = last_look(unsafe { R::read(cell) });
         self.free_record(slabs, cell);
         Some(answer)
     }
 
-    /// Remove some record after showing it to `last_look`; `None` if there is none.
+    /// Removes an arbitrary record, passing it to `last_look` before it is freed. Returns `None` if the table
+    /// is empty.
     pub fn pop_with<T>(
         &mut self,
         slabs: &mut SlabAllocator,
         last_look: impl FnOnce(R::View<'_>) -> T,
     ) -> Option<T> {
         let cell = self.table.pop(slabs)?;
-        // SAFETY: the record is alive until the next line.
+        // SAFETY: the cell was just popped from the table, and its record stays live until `free_record`
+        // below. The view cannot escape the callback.
         let answer = last_look(unsafe { R::read(cell) });
         self.free_record(slabs, cell);
         Some(answer)
     }
 
-    /// Free up to `budget` records; true when none is left. What is left may be used on.
+    /// Frees up to `budget` records. Returns true when the table is empty. The table remains usable between
+    /// steps.
     pub fn free_step(&mut self, slabs: &mut SlabAllocator, budget: usize) -> bool {
         for _ in 0..budget {
             let Some(cell) = self.table.pop(slabs) else { break };
@@ -232,8 +247,9 @@ impl<R: Record> RecordTable<R> {
         self.is_empty()
     }
 
-    /// Move the next records out of slabs that are being emptied, from a place on, 0 at first. `moved` is told each new
-    /// address while the old one is good still. Returns the next place, or `None` behind the last record.
+    /// Moves the next batch of records out of slabs that are being evacuated, starting at the cursor `place`
+    /// (0 for the first call). Calls `moved` with each new address while the old one is still valid. Returns
+    /// the next cursor, or `None` after the last record.
     pub fn relocate(
         &mut self,
         slabs: &mut SlabAllocator,
@@ -242,7 +258,8 @@ impl<R: Record> RecordTable<R> {
     ) -> Option<u64> {
         self.table.relocate(slabs, place, &mut |slabs, cell| {
             let mut new = cell;
-            // SAFETY: the record is alive, and only the cell, and whoever is told, refers to it.
+            // SAFETY: the record is a live block of `slabs`. The only pointers to it are the cell, which is
+            // updated here, and those that the caller updates in `moved`.
             unsafe {
                 slabs.relocate(cell.pointer(), |block| {
                     moved(block);
@@ -253,7 +270,7 @@ impl<R: Record> RecordTable<R> {
         })
     }
 
-    /// A copy with records of its own.
+    /// Returns a deep copy.
     pub fn duplicate(&self, slabs: &mut SlabAllocator) -> Self {
         let mut copy = Self::new(&self.hasher);
         for record in self.iter() {
@@ -262,38 +279,40 @@ impl<R: Record> RecordTable<R> {
         copy
     }
 
-    /// All records, in no particular order.
+    /// Iterates over all records in an unspecified order.
     pub fn iter(&self) -> Records<'_, R> {
         Records { table: self, next: Some(0), batch: Vec::new().into_iter() }
     }
 
-    /// The record at `rank` of the table's order, `rank < len()`: each is as likely as the next if `rank` is random.
+    /// Returns the record at `rank` in table order. Requires `rank < len()`. A uniformly random rank gives a
+    /// uniformly random record.
     pub fn nth(&self, rank: usize) -> Option<R::View<'_>> {
         self.table.nth(rank).map(|cell| self.view(cell))
     }
 
-    /// A record, each with the same chance; `None` if there is none.
+    /// Returns a uniformly random record, or `None` if the table is empty.
     pub fn random(&self, rng: &mut Rng) -> Option<R::View<'_>> {
         self.nth(rng.below(self.len() as u64) as usize)
     }
 
-    /// One step of SCAN: visits about `count` records from `cursor` on and returns the next cursor, 0 at the end.
+    /// Runs one SCAN step: visits about `count` records starting at `cursor`. Returns the next cursor, or 0
+    /// when the scan is complete.
     ///
-    /// A record that is there from a scan's first step to its last is visited at least once, whatever happens to others
-    /// meanwhile. Any number is a valid cursor.
+    /// A record that is present for the entire scan is visited at least once, regardless of other
+    /// modifications. Any number is a valid cursor.
     pub fn scan<'a>(&'a self, cursor: u64, count: usize, mut visit: impl FnMut(R::View<'a>)) -> u64 {
         self.table.scan(cursor, &mut count.max(1), &mut |cell| visit(self.view(cell))).unwrap_or(0)
     }
 
-    /// As [`scan`](Self::scan), of so many records that their cache misses are waited for together. As long as the table
-    /// is not changed, each record is visited once.
+    /// Like [`scan`](Self::scan), but prefetches a fixed-size batch of records so that their cache misses
+    /// overlap. Each record is visited exactly once if the table is not modified.
     pub fn batch<'a>(&'a self, cursor: u64, visit: impl FnMut(R::View<'a>)) -> u64 {
         let (cells, next) = self.next_cells(cursor);
         cells.into_iter().map(|cell| self.view(cell)).for_each(visit);
         next.unwrap_or(0)
     }
 
-    /// The next cells, whose records are being loaded, and the cursor behind them.
+    /// Collects the next batch of cells and prefetches their records. Returns the cells and the next cursor.
     fn next_cells(&self, cursor: u64) -> (Vec<Cell>, Option<u64>) {
         let mut cells = Vec::with_capacity(BATCH_RECORDS);
         let next = self.table.scan(cursor, &mut { BATCH_RECORDS }, &mut |cell: Cell| {
@@ -303,47 +322,51 @@ impl<R: Record> RecordTable<R> {
         (cells, next)
     }
 
-    /// As [`scan`](Self::scan), of volatile records only.
+    /// Like [`scan`](Self::scan), but visits only volatile records.
     pub fn scan_volatile<'a>(&'a self, cursor: u64, count: usize, mut visit: impl FnMut(R::View<'a>)) -> u64 {
         self.table.scan_volatile(cursor, &mut count.max(1), &mut |cell| visit(self.view(cell))).unwrap_or(0)
     }
 
     #[inline]
     fn view(&self, cell: Cell) -> R::View<'_> {
-        // SAFETY: the cells of the table are of live records, which stay as they are while it is borrowed.
+        // SAFETY: callers only pass cells of this table, which point to live `R` records. The view borrows
+        // `self`, so the record cannot be modified or freed meanwhile.
         unsafe { R::read(cell) }
     }
 
     fn free_record(&mut self, slabs: &mut SlabAllocator, cell: Cell) {
-        // SAFETY: the table has just given the cell up, and its record is alive.
+        // SAFETY: the cell was just removed from the table, and its record has not been freed yet.
         let size = R::size(unsafe { R::read(cell) });
         self.record_bytes -= SlabAllocator::usable_bytes(size);
-        // SAFETY: the block was allocated for a record of this size class, and nothing points to it any more.
+        // SAFETY: the block was allocated from `slabs` in the size class of `size`, and the table no longer
+        // points to it.
         unsafe { slabs.free(cell.pointer(), size) };
     }
 }
 
-/// Whether a cell's record has this key.
+/// Returns a predicate that tests whether a cell's record has this key.
 #[inline]
 fn has_key<R: Record>(key: &[u8]) -> impl FnMut(Cell) -> bool {
-    // SAFETY: used on tables of this module, whose cells point to live records.
+    // SAFETY: the predicate is only passed to the table of a `RecordTable<R>`, whose cells all point to live
+    // `R` records.
     move |cell| R::key(&unsafe { R::read(cell) }) == key
 }
 
 fn write_record<R: Record>(slabs: &mut SlabAllocator, new: R::View<'_>) -> NonNull<u8> {
     let block = slabs.allocate(R::size(new));
-    // SAFETY: the block is new and large enough.
+    // SAFETY: the block was just allocated with `R::size(new)` bytes, so it is large enough, 8-byte aligned
+    // and disjoint from `new`.
     unsafe { R::write(new, block) };
     block
 }
 
-/// Records whose cache misses an iterator waits for together.
+/// Number of records that are prefetched together during iteration.
 const BATCH_RECORDS: usize = 32;
 
 /// Iterator over the records of a table.
 pub struct Records<'a, R> {
     table: &'a RecordTable<R>,
-    /// Where the next batch begins.
+    /// The cursor of the next batch.
     next: Option<u64>,
     batch: std::vec::IntoIter<Cell>,
 }

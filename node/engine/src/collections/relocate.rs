@@ -1,13 +1,14 @@
-//! Moving the parts of large collections out of slabs that are being emptied.
+//! Defragmentation of large collections: moves their blocks out of slabs that are being evacuated.
 
 use super::Object;
 use super::stream::StreamId;
 use crate::memory::SlabAllocator;
 
 impl Object {
-    /// Move some parts from `place` on, 0 at first, that lie in such slabs. Returns the next place, or `None` behind the last.
+    /// Moves a batch of blocks out of slabs that are being evacuated, starting at the cursor `place` (0 for
+    /// the first call). Returns the next cursor, or `None` when done.
     ///
-    /// What the collection holds, and in which order, stays as it is. The blocks of streams lie in slabs of their own.
+    /// The contents and order of the collection do not change. Stream blocks use a separate slab allocator.
     pub fn relocate(&mut self, slabs: &mut SlabAllocator, place: u128) -> Option<u128> {
         let next = match self {
             Self::Stream(stream) => {

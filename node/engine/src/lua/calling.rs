@@ -1,4 +1,4 @@
-//! `server.call` and its kin: how scripts have commands run.
+//! `server.call`, `server.pcall` and `server.acl_check_cmd`: running commands from a script.
 
 use super::context::Step;
 use super::failure::push_failure;
@@ -7,12 +7,12 @@ use super::function::{Answer, Raise};
 use super::stack::{Kind, Stack};
 use crate::resp::{Words, push_shortest, whole_number};
 
-/// `server.call(command, ...)`: its reply; an error ends the script unless it is caught.
+/// `server.call(command, ...)`: returns the command's reply. An error reply is raised as a Lua error.
 pub fn call(stack: &mut Stack<'_>) -> Answer {
     if ask(stack, Step::Call)? { Ok(1) } else { Err(Raise::Value) }
 }
 
-/// `server.pcall(command, ...)`: its reply, which may be an error.
+/// `server.pcall(command, ...)`: returns the command's reply, including an error reply.
 pub fn pcall(stack: &mut Stack<'_>) -> Answer {
     match ask(stack, Step::Call) {
         Ok(_) | Err(Raise::Value) => Ok(1),
@@ -20,7 +20,8 @@ pub fn pcall(stack: &mut Stack<'_>) -> Answer {
     }
 }
 
-/// `server.acl_check_cmd(command, ...)`: whether the script's client may run it.
+/// `server.acl_check_cmd(command, ...)`: returns whether the ACL allows the script's client to run the
+/// command.
 pub fn acl_check_cmd(stack: &mut Stack<'_>) -> Answer {
     if !ask(stack, Step::Permission)? {
         return Err(Raise::Value);
@@ -30,7 +31,8 @@ pub fn acl_check_cmd(stack: &mut Stack<'_>) -> Answer {
     Ok(1)
 }
 
-/// Leave the script's stack with the arguments as a command's words; false if the answer is an error.
+/// Suspends the script so that the host handles the command given by the Lua arguments, then pushes the
+/// reply. Returns false for an error reply.
 fn ask(stack: &mut Stack<'_>, step: Step) -> Result<bool, Raise> {
     let context = stack.context();
     let gathered = gather(stack, &mut context.words.borrow_mut());
@@ -50,7 +52,7 @@ fn ask(stack: &mut Stack<'_>, step: Step) -> Result<bool, Raise> {
     Ok(succeeded)
 }
 
-/// Take over the arguments as words.
+/// Converts the Lua arguments to command arguments.
 fn gather(stack: &Stack<'_>, words: &mut Words) -> Result<(), &'static str> {
     words.clear();
     if stack.len() == 0 {
@@ -66,13 +68,14 @@ fn gather(stack: &Stack<'_>, words: &mut Words) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Lua's own way to write numbers loses digits, and whole ones may get an exponent.
+/// Formats a number as a command argument. Lua's own formatting loses precision and may use an exponent for
+/// integers.
 fn push_number(words: &mut Words, value: f64) {
     match whole_number(value) {
         Some(whole) => words.push(itoa::Buffer::new().format(whole).as_bytes()),
         None => {
             let mut digits = Vec::new();
-            // The sign of what is no number depends on how it came about.
+            // Keep the sign of a NaN, which depends on how it was computed.
             if value.is_nan() && value.is_sign_negative() {
                 digits.push(b'-');
             }

@@ -1,4 +1,4 @@
-//! What functions that Lua calls find besides their arguments.
+//! State shared between the host and the Rust functions that Lua calls.
 
 use std::cell::{Cell, RefCell};
 use std::ptr::NonNull;
@@ -11,51 +11,51 @@ use super::random::Random;
 use super::registration::Registration;
 use crate::resp::{Reply, Words};
 
-/// A larger buffer is not kept for the next script.
+/// A buffer that grew beyond this size is freed instead of being reused by the next script.
 const BUFFER_KEPT_BYTES_MAX: usize = 64 << 10;
 
-/// Why a script is not running at the moment.
+/// The reason why a script returned control to the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It wants a command to be run, and then its reply.
+    /// The script requests a command and waits for its reply.
     Call,
-    /// It asks whether its client may run a command: the reply is 1, 0 or an error.
+    /// The script requests an ACL check of a command. The reply is 1, 0 or an error.
     Permission,
-    /// It has had its time.
+    /// The script has used up its time slice.
     Slice,
-    /// It is over.
+    /// The script has finished.
     Done,
 }
 
-/// What a state of Lua's and its owner share.
+/// The data shared between a Lua state and its owner.
 #[derive(Debug)]
 pub struct Context {
     pub memory: Memory,
-    /// The way out of the script's stack, while one runs.
+    /// The yielder of the coroutine that runs scripts. It is set when the coroutine starts.
     pub yielder: Cell<Option<NonNull<Yielder<(), Step>>>>,
-    /// The command that the script wants to be run.
+    /// The arguments of the command that the script requests.
     pub words: RefCell<Words>,
-    /// What that command has answered.
+    /// The reply to that command.
     pub reply: RefCell<Reply>,
-    /// When the script's present slice of time began, in ticks, and how long it is.
+    /// The start of the current time slice in ticks, and its length in microseconds.
     pub slice: Cell<(u64, f64)>,
-    /// Whether what commands change is replicated.
+    /// Whether the effects of the script's commands are replicated.
     pub is_replicated: Cell<bool>,
-    /// Set when the script is to end: the error that it gets.
+    /// The error with which to abort the script, if it is being killed.
     pub end: Cell<Option<&'static str>>,
-    /// What `cjson` has been told.
+    /// The current `cjson` options.
     pub json: Cell<JsonOptions>,
-    /// What a library that is being loaded has registered.
+    /// The functions registered by the library that is being loaded.
     pub registrations: RefCell<Vec<Registration>>,
-    /// What `server.log` writes: lines of this level and above.
+    /// The minimum level of the messages that `server.log` writes.
     pub log_level: Cell<f64>,
     pub random: Cell<Random>,
-    /// The last script has ended with an error.
+    /// Whether the last script ended with an error.
     pub has_failed: Cell<bool>,
 }
 
 impl Context {
-    /// Free the buffers of the script's commands if a long request or reply has made them grow.
+    /// Frees the argument and reply buffers if a large request or reply has made them grow.
     pub fn release_large_buffers(&self) {
         if self.reply.borrow().queue.owned_bytes() > BUFFER_KEPT_BYTES_MAX {
             self.reply.borrow_mut().queue.clear();
@@ -65,7 +65,7 @@ impl Context {
         }
     }
 
-    /// The context of a state that may use so much memory.
+    /// Creates the context for a Lua state with a memory limit of `limit_bytes`.
     pub fn new(limit_bytes: usize) -> Self {
         Self {
             memory: Memory::new(limit_bytes),
@@ -83,12 +83,15 @@ impl Context {
         }
     }
 
-    /// Leave the script's stack, until its owner lets it go on. False if there is nobody to leave it for.
+    /// Suspends the script's coroutine until the host resumes it. Returns false if the coroutine has not
+    /// started.
     #[inline]
     pub fn leave(&self, step: Step) -> bool {
         let Some(yielder) = self.yielder.get() else { return false };
         let is_unlimited = self.memory.set_unlimited(true);
-        // SAFETY: it is set while the stack's function runs, which owns the yielder.
+        // SAFETY: the coroutine's body stores this pointer and never returns, so the yielder stays valid
+        // until the `Machine` is dropped. Scripts only run inside that coroutine, so this call is made on its
+        // stack.
         unsafe { yielder.as_ref() }.suspend(step);
         self.memory.set_unlimited(is_unlimited);
         true

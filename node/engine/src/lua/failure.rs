@@ -1,30 +1,32 @@
-//! Errors of scripts: tables with a text, and where it happened.
+//! Script errors. In Lua, an error is a table with a message and a source location.
 
 use super::function::{Answer, Raise};
 use super::stack::{Kind, Place, Stack};
 
-/// Bytes that are shown of an error which is no table.
+/// Maximum number of bytes shown from an error value that is not a table.
 const PLAIN_BYTES_MAX: usize = 100;
 
-/// An error that a script ended with.
+/// An error that a script raised or returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub text: Vec<u8>,
-    /// A command of the script has answered with it, and it was counted then.
+    /// Whether the error is the reply of a command that the script ran, and so is already in the error
+    /// statistics.
     pub is_counted: bool,
     text_bytes: usize,
 }
 
 impl Failure {
-    /// The text without the place where it happened.
+    /// Returns the message without the source location.
     pub fn text_alone(&self) -> &[u8] {
         &self.text[..self.text_bytes]
     }
 
-    /// What the value at the top says, if the script `has_failed` with it or it is an error that was returned.
+    /// Converts the value on top of the stack to an error. If `has_failed` is false, the value is the
+    /// script's result, and only a table with an `err` field is an error.
     pub fn of(stack: &mut Stack<'_>, has_failed: bool) -> Option<Self> {
         if stack.kind(-1) != Kind::Table {
-            // Asked for its bytes, a number would become a string.
+            // Only call `bytes` on a failure, because it converts a number to a string in place.
             let text = if has_failed { stack.bytes(-1)? } else { return None };
             let shown = &text[..text.len().min(PLAIN_BYTES_MAX)];
             let text = [b"ERR Error running script, ", shown].concat();
@@ -53,24 +55,24 @@ impl Failure {
     }
 }
 
-/// A text as C sees it.
+/// Truncates `text` at the first NUL byte, like a C string.
 pub fn until_zero(text: &[u8]) -> &[u8] {
     &text[..memchr::memchr(0, text).unwrap_or(text.len())]
 }
 
-/// The text of an error, without the line breaks at its end.
+/// Strips trailing CR and LF characters from an error message.
 pub fn without_last_breaks(text: &[u8]) -> &[u8] {
     let last = text.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n'));
     &text[..last.map_or(0, |last| last + 1)]
 }
 
-/// Add an error that is a text and nothing else.
+/// Pushes a plain string as the error value.
 pub fn push_plain(stack: &mut Stack<'_>, text: &str) -> Raise {
     stack.push_bytes(text.as_bytes());
     Raise::Value
 }
 
-/// Add an error of the server's to the stack.
+/// Pushes an error table, `{err = text}`.
 pub fn push_failure(stack: &mut Stack<'_>, text: &str) -> Raise {
     stack.push_table(0, 1);
     stack.push_bytes(text.as_bytes());
@@ -78,10 +80,10 @@ pub fn push_failure(stack: &mut Stack<'_>, text: &str) -> Raise {
     Raise::Value
 }
 
-/// Turn an error into a table that also says where in the script it happened.
+/// The Lua error handler: converts the error to a table and adds the source location.
 pub fn explain(stack: &mut Stack<'_>) -> Answer {
     if let Some(text) = stack.context().end.get() {
-        // Whatever the script has made of it.
+        // The script was killed, so report that error even if the script replaced it.
         stack.set_len(0);
         push_failure(stack, text);
     }
@@ -93,7 +95,7 @@ pub fn explain(stack: &mut Stack<'_>) -> Answer {
         stack.insert(1);
     }
     stack.set_len(1);
-    // Where a function of ours has failed, who has called it is what a reader wants to know.
+    // If a native function raised the error, report the location of its caller.
     let place = stack.place(1).filter(|place| !place.is_native).or_else(|| stack.place(2));
     if let (Some(Place { source, line, .. }), false) = (place, stack.is_readonly(1)) {
         stack.push_bytes(&source);

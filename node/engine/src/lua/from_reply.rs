@@ -1,14 +1,14 @@
-//! Replies of commands as Lua's values.
+//! Conversion of RESP replies to Lua values.
 
 use super::stack::{Kind, Stack};
 use crate::resp::{parse_double, parse_i64};
 
-/// Values inside each other, which no command's reply has so many of.
+/// Maximum nesting depth. No command's reply is nested this deeply.
 const DEPTH_MAX: usize = 256;
 
-/// Add the value that stands for a reply; false if the reply is an error.
+/// Pushes the Lua value for a RESP reply. Returns false if the reply is an error.
 ///
-/// What Lua has no value for is a table with one field that says what it is.
+/// A RESP type with no Lua equivalent becomes a table with a single field that names the type.
 pub fn push_reply(stack: &mut Stack<'_>, reply: &[u8]) -> bool {
     let mut rest = reply;
     push_value(stack, &mut rest, 0);
@@ -81,12 +81,12 @@ fn push_array(stack: &mut Stack<'_>, rest: &mut &[u8], length: usize, depth: usi
     }
 }
 
-/// Store a pair in the table below it, if its key can be one.
+/// Pops a key and a value and stores them in the table below them. A pair with a nil key is dropped.
 fn set_unless_nil(stack: &mut Stack<'_>) {
     if stack.kind(-2) != Kind::Nil { stack.set(-3) } else { stack.pop(2) }
 }
 
-/// Add a table with one field.
+/// Pushes a table with a single field.
 fn push_field(stack: &mut Stack<'_>, name: &str, push: impl FnOnce(&mut Stack<'_>)) {
     stack.push_table(0, 1);
     stack.push_bytes(name.as_bytes());
@@ -94,14 +94,14 @@ fn push_field(stack: &mut Stack<'_>, name: &str, push: impl FnOnce(&mut Stack<'_
     stack.set(-3);
 }
 
-/// Add an error as a command has answered it, and counted it.
+/// Pushes a command's error reply, marked as already counted in the error statistics.
 fn push_failure(stack: &mut Stack<'_>, text: &[u8]) {
     push_field(stack, "err", |stack| stack.push_bytes(text));
     stack.push_boolean(true);
     stack.set_field(-2, "ignore_error_stats_update");
 }
 
-/// The kind of the next value and what its line says.
+/// Consumes the next RESP line and returns its type byte and its content.
 fn take_line<'r>(rest: &mut &'r [u8]) -> (u8, &'r [u8]) {
     let end = memchr::memchr(b'\r', rest).unwrap_or(rest.len());
     let (line, behind) = rest.split_at(end);

@@ -1,4 +1,4 @@
-//! Functions of ours that scripts call.
+//! The calling convention for Rust functions that are exposed to Lua.
 
 use std::ffi::{CString, c_int, c_void};
 use std::ptr::NonNull;
@@ -7,42 +7,46 @@ use mlua_sys as ffi;
 
 use super::stack::Stack;
 
-/// Why a function ends with an error.
+/// An error that a native function raises in Lua.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Raise {
-    /// A text; where in the script it happened is put in front.
+    /// A message, which is prefixed with the source location in the script.
     Text(String),
-    /// What is wrong with an argument.
+    /// A bad argument: its index and a description of the problem.
     Argument(c_int, String),
-    /// The value at the top of the stack is the error.
+    /// The value on top of the stack is the error.
     Value,
 }
 
 impl Raise {
-    /// The error with a text of our own.
+    /// Returns an `Err` with this message.
     pub fn text<T>(text: impl Into<String>) -> Result<T, Self> {
         Err(Self::Text(text.into()))
     }
 }
 
-/// How many of the last values on the stack are the function's results, or why there are none.
+/// The number of return values on top of the stack, or the error to raise.
 pub type Answer = Result<c_int, Raise>;
 
-/// A function of ours. Its arguments are on the stack.
+/// A native function that Lua can call. Its arguments are on the stack.
 pub type Function = fn(&mut Stack<'_>) -> Answer;
 
-/// Add a function to the stack.
+/// Pushes a native function as a Lua closure.
 pub(super) fn push(stack: &mut Stack<'_>, function: Function) {
     stack.push_pointer(function as *mut c_void);
-    // SAFETY: the value at the top is what `call` expects.
+    // SAFETY: the state is live, and the function pointer that was just pushed becomes the single upvalue
+    // that `call` expects.
     unsafe { ffi::lua_pushcclosure(stack.state(), call, 1) }
 }
 
-/// What Lua calls in place of a [`Function`], which is its only upvalue.
+/// The C trampoline that Lua calls for a [`Function`], which is stored in its only upvalue.
 ///
-/// An error is raised by a jump over this function's frame, in which nothing is left to drop by then.
+/// Raising a Lua error jumps over this frame, so the frame must hold nothing that needs dropping at that
+/// point.
 unsafe extern "C-unwind" fn call(state: *mut ffi::lua_State) -> c_int {
-    // SAFETY: Lua calls this with a state of ours; scripts can't change upvalues.
+    // SAFETY: only `push` creates this closure, so `state` is one of our live states and upvalue 1 is a
+    // `Function`; scripts cannot change upvalues. `run` has dropped all Rust values before an error jumps
+    // over this frame.
     unsafe {
         match run(state) {
             Outcome::Results(count) => count,
@@ -52,16 +56,17 @@ unsafe extern "C-unwind" fn call(state: *mut ffi::lua_State) -> c_int {
     }
 }
 
-/// What is left to do when everything has been dropped.
+/// The action that `call` takes after all Rust values have been dropped.
 enum Outcome {
     Results(c_int),
     Error,
-    /// The text at the top is about an argument.
+    /// Raise an argument error with the message on top of the stack.
     Argument(c_int),
 }
 
 unsafe fn run(state: *mut ffi::lua_State) -> Outcome {
-    // SAFETY: as the caller says.
+    // SAFETY: `call` passes a live, non-null state of ours. Upvalue 1 is the `Function` pointer that `push`
+    // stored, so the transmute restores its original type.
     let (mut stack, function) = unsafe {
         let stack = Stack::new(NonNull::new_unchecked(state));
         let function = stack.pointer(ffi::lua_upvalueindex(1));

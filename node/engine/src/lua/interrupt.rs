@@ -1,4 +1,4 @@
-//! Interrupting a script: when its time is over, and for good.
+//! Preemption of scripts: suspends a script at the end of its time slice, and aborts a killed script.
 
 use std::ptr::NonNull;
 
@@ -11,7 +11,7 @@ use super::stack::Stack;
 use crate::clock::{ticks, ticks_to_us};
 
 impl Context {
-    /// Whether the script has had its time.
+    /// Returns true if the script has used up its time slice.
     #[inline]
     pub fn is_slice_over(&self) -> bool {
         let (start, length_us) = self.slice.get();
@@ -19,10 +19,10 @@ impl Context {
     }
 }
 
-/// Leave the script's stack if its time is over.
+/// A preemption point: suspends the script if its time slice is over.
 ///
 /// # Errors
-/// The script is to end. It can't catch that.
+/// The script was killed. It cannot catch this error.
 pub fn pass(stack: &mut Stack<'_>) -> Result<(), Raise> {
     let context = stack.context();
     if context.end.get().is_none() && context.is_slice_over() {
@@ -33,12 +33,13 @@ pub fn pass(stack: &mut Stack<'_>) -> Result<(), Raise> {
     Err(push_failure(stack, text))
 }
 
-/// Called by Lua every few thousand instructions.
+/// The Lua count hook, called every few thousand instructions.
 ///
 /// # Safety
-/// The state is one of ours.
+/// `state` must be a live Lua state created by this module.
 pub unsafe extern "C-unwind" fn look(state: *mut ffi::lua_State, _event: *mut ffi::lua_Debug) {
-    // SAFETY: as the caller says; the error jumps over a frame that has nothing to drop.
+    // SAFETY: the caller guarantees that `state` is one of our live states. `is_to_end` has pushed the error
+    // value, and the frame that `lua_error` jumps over holds nothing to drop.
     unsafe {
         if is_to_end(state) {
             ffi::lua_error(state);
@@ -46,9 +47,10 @@ pub unsafe extern "C-unwind" fn look(state: *mut ffi::lua_State, _event: *mut ff
     }
 }
 
-/// Whether the script is to end now, with the error that lies at the top.
+/// Runs a preemption point. Returns true if the script must abort, with the error on top of the stack.
 unsafe fn is_to_end(state: *mut ffi::lua_State) -> bool {
-    // SAFETY: as the caller says.
+    // SAFETY: the only caller, `look`, passes a live, non-null state of ours, whose context outlives this
+    // call.
     let mut stack = unsafe { Stack::new(NonNull::new_unchecked(state)) };
     let memory = &stack.context().memory;
     let is_unlimited = memory.set_unlimited(true);

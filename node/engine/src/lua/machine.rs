@@ -1,7 +1,8 @@
-//! An interpreter with a stack of its own, so that a script can be left and gone on with at any time.
+//! A Lua interpreter that runs in a stackful coroutine, so that a script can be suspended and resumed at any
+//! point.
 //!
-//! The machine knows no keys and no clients. A script that wants something of them leaves its stack, and whoever runs it
-//! sees to that: see [`Step`].
+//! The interpreter has no access to keys or clients. To run a command, a script suspends and the host handles
+//! the request; see [`Step`].
 
 use std::ffi::c_int;
 use std::io;
@@ -24,43 +25,45 @@ use crate::clock::ticks;
 use crate::resp::{Protocol, Reply, Words};
 use crate::version::{REDIS_VERSION, Version};
 
-/// As much as a process has. Lua bounds how deep calls go by their number, and each may need a buffer of some kilobytes.
-/// Only what was used once takes memory.
+/// The coroutine's stack size, the same as a process's default. Lua limits the call depth by count, and each
+/// call may need a buffer of a few kilobytes. Only pages that have been touched use physical memory.
 const STACK_BYTES: usize = 8 << 20;
-/// Instructions between two looks at the clock: some 50 microseconds.
+/// Number of Lua instructions between two checks of the time slice: about 50 microseconds.
 const INSTRUCTIONS_PER_LOOK: c_int = 10_000;
-/// Garbage of a script is collected when it is over if so much memory is in use, otherwise little by little.
+/// If at least this much memory is in use when a script ends, a full garbage collection runs. Otherwise
+/// collection is incremental.
 const COLLECTED_BYTES_MIN: usize = 16 << 20;
 
-/// How long a library may take to say which functions it has.
+/// The time limit for a function library to run and register its functions.
 const LOADING_US: f64 = 500_000.0;
 
-/// A compiled script.
+/// A compiled script or function, as a reference into the Lua registry.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Compiled(c_int);
 
-/// One state of Lua's.
+/// A Lua state and the coroutine that runs its scripts.
 pub struct Machine {
     state: NonNull<ffi::lua_State>,
     context: NonNull<Context>,
     run: Coroutine<(), Step, ()>,
-    /// The globals of libraries, which are others while one is loaded.
+    /// The global environment of function libraries, which is switched while a library loads.
     libraries: Option<LibraryGlobals>,
     /// The current value of `redis.REDIS_VERSION`.
     redis_version: Version,
 }
 
-/// Where the globals of libraries are kept.
+/// Registry references to the tables that make up the global environment of function libraries.
 #[derive(Clone, Copy, Debug)]
 struct LibraryGlobals {
-    /// A table that is always empty: what is read from it is found elsewhere.
+    /// The environment table of every library. It is always empty, so all reads go to its metatable.
     seen: c_int,
-    /// Its metatable, which says where.
+    /// The metatable, whose `__index` selects the actual globals.
     found_by: c_int,
     while_loading: c_int,
 }
 
-// SAFETY: all that the stack and the state refer to is the machine's own, and nothing of it belongs to a thread.
+// SAFETY: the machine exclusively owns everything that the coroutine stack and the Lua state refer to, and
+// none of it is thread-local.
 unsafe impl Send for Machine {}
 
 impl std::fmt::Debug for Machine {
@@ -70,20 +73,20 @@ impl std::fmt::Debug for Machine {
 }
 
 impl Machine {
-    /// A machine whose scripts may use so much memory.
+    /// Creates an interpreter for EVAL scripts with a memory limit of `limit_bytes`.
     ///
     /// # Errors
-    /// There is no memory for its stack.
+    /// The coroutine stack or the Lua state cannot be allocated.
     pub fn new(limit_bytes: usize) -> io::Result<Self> {
         let mut machine = Self::empty(limit_bytes)?;
         furnish(&mut machine.stack(), true);
         Ok(machine)
     }
 
-    /// A machine for the functions of libraries.
+    /// Creates an interpreter for function libraries.
     ///
     /// # Errors
-    /// There is no memory for its stack.
+    /// The coroutine stack or the Lua state cannot be allocated.
     pub fn for_libraries(limit_bytes: usize) -> io::Result<Self> {
         let mut machine = Self::empty(limit_bytes)?;
         let mut stack = machine.stack();
@@ -103,19 +106,22 @@ impl Machine {
         Ok(machine)
     }
 
-    /// A machine in whose world there is nothing.
+    /// Creates an interpreter with no globals.
     fn empty(limit_bytes: usize) -> io::Result<Self> {
         let stack = DefaultStack::new(STACK_BYTES)?;
         let context = NonNull::from(Box::leak(Box::new(Context::new(limit_bytes))));
-        // SAFETY: the context is freed after the state.
+        // SAFETY: `allocate` requires a `Context` pointer as its user data. The context stays valid until
+        // `drop` frees it, after closing the state.
         let state = unsafe { ffi::lua_newstate(allocate, context.as_ptr().cast()) };
         let state = NonNull::new(state).ok_or(io::ErrorKind::OutOfMemory)?;
-        // SAFETY: the machine resumes the coroutine only while both exist.
+        // SAFETY: the coroutine is only resumed through the `Machine`, which keeps the state and the context
+        // alive. `lua_pcall` catches all Lua errors, so none unwinds out of this closure.
         let run = Coroutine::with_stack(stack, move |yielder, ()| unsafe {
             context.as_ref().yielder.set(Some(NonNull::from(yielder)));
             loop {
                 context.as_ref().memory.set_unlimited(false);
-                // The error handler, the function, and for functions of libraries keys and arguments.
+                // The Lua stack holds the error handler, the function and, for a library function, the keys
+                // and the arguments.
                 let values = ffi::lua_gettop(state.as_ptr());
                 let status = ffi::lua_pcall(state.as_ptr(), values - 2, 1, 1);
                 context.as_ref().has_failed.set(status != ffi::LUA_OK);
@@ -124,30 +130,32 @@ impl Machine {
             }
         });
         let machine = Self { state, context, run, libraries: None, redis_version: REDIS_VERSION };
-        // SAFETY: the hook expects a state of ours.
+        // SAFETY: `state` is live and was created with a `Context`, as the hook requires.
         unsafe { ffi::lua_sethook(state.as_ptr(), Some(look), ffi::LUA_MASKCOUNT, INSTRUCTIONS_PER_LOOK) };
         Ok(machine)
     }
 
     fn context(&self) -> &Context {
-        // SAFETY: it is freed with the machine.
+        // SAFETY: the context is only freed in `drop`, and is only accessed through shared references.
         unsafe { self.context.as_ref() }
     }
 
     fn stack(&mut self) -> Stack<'_> {
-        // SAFETY: the state lives as long as the machine, and memory is unlimited while no script runs.
+        // SAFETY: the state and its `Context` live as long as the machine. The memory limit is off whenever
+        // the host has control, as `Stack::new` requires.
         unsafe { Stack::new(self.state) }
     }
 }
 
 impl Machine {
-    /// Compile a script. `name` is how errors call it, an `@` in front.
+    /// Compiles a script. `name` is the chunk name for error messages, prefixed with `@`.
     ///
     /// # Errors
-    /// What is wrong with it, in Lua's words.
+    /// Returns Lua's compile error message.
     pub fn compile(&mut self, code: &[u8], name: &std::ffi::CStr) -> Result<Compiled, Vec<u8>> {
         let mut stack = self.stack();
-        // SAFETY: Lua reads the code, and catches its errors itself.
+        // SAFETY: `code` is valid for its length and `name` is NUL-terminated. `luaL_loadbuffer` runs in
+        // protected mode, so errors are returned as a status.
         let status =
             unsafe { ffi::luaL_loadbuffer(stack.state(), code.as_ptr().cast(), code.len(), name.as_ptr()) };
         if status == ffi::LUA_OK {
@@ -158,12 +166,12 @@ impl Machine {
         Err(text)
     }
 
-    /// Forget a script.
+    /// Releases a compiled script, so that it can be garbage collected.
     pub fn forget(&mut self, compiled: Compiled) {
         self.stack().forget(compiled.0);
     }
 
-    /// Forget what the last script has left, and add what explains errors.
+    /// Resets the state left by the previous script and pushes the error handler.
     fn begin(&mut self) -> Stack<'_> {
         let context = self.context();
         context.end.set(None);
@@ -176,7 +184,7 @@ impl Machine {
         stack
     }
 
-    /// Prepare a script to run; [`Machine::go_on`] begins it.
+    /// Sets up a script with its `KEYS` and `ARGV`. [`Machine::go_on`] starts it.
     pub fn prepare<'a>(
         &mut self,
         compiled: &Compiled,
@@ -193,7 +201,7 @@ impl Machine {
         stack.set_readonly(GLOBALS, true);
     }
 
-    /// Prepare a function of a library to run, with its keys and arguments.
+    /// Sets up a library function with its keys and arguments.
     pub fn prepare_function<'a>(
         &mut self,
         compiled: &Compiled,
@@ -206,7 +214,7 @@ impl Machine {
         push_words(&mut stack, arguments);
     }
 
-    /// Have libraries find their globals in another table.
+    /// Redirects the global lookups of libraries to `table`, which is `GLOBALS` or a registry reference.
     fn find_globals(&mut self, table: c_int) {
         let Some(LibraryGlobals { found_by, .. }) = self.libraries else { return };
         let mut stack = self.stack();
@@ -237,10 +245,10 @@ impl Machine {
         }
     }
 
-    /// Run a library, which registers its functions.
+    /// Runs a library's code and returns the functions that it registers.
     ///
     /// # Errors
-    /// It is none, or takes too long; in Redis's words.
+    /// The code does not compile, raises an error or times out. The message is the same as in Redis.
     pub fn load_library(&mut self, code: &[u8]) -> Result<Vec<(Registration, Compiled)>, Vec<u8>> {
         let Some(LibraryGlobals { seen, while_loading, .. }) = self.libraries else { return Ok(Vec::new()) };
         let compiled = self
@@ -254,7 +262,7 @@ impl Machine {
         self.find_globals(while_loading);
         self.begin_slice(LOADING_US);
         while self.go_on() != Step::Done {
-            // It has nothing else to leave its stack for.
+            // A loading library cannot run commands, so it only suspends when its time is up.
             self.end("ERR FUNCTION LOAD timeout");
         }
         self.find_globals(GLOBALS);
@@ -274,24 +282,24 @@ impl Machine {
         Err([b"ERR Error registering functions: ", failure.text_alone()].concat())
     }
 
-    /// Let scripts use so much memory, including what earlier ones have left.
+    /// Sets the memory limit. Memory left over from earlier scripts counts towards it.
     #[inline]
     pub fn limit_memory(&mut self, bytes: usize) {
         self.context().memory.set_limit(bytes);
     }
 
-    /// Give the script so much time from now on, before it is interrupted.
+    /// Starts a time slice of `length_us` microseconds, after which the script is suspended.
     pub fn begin_slice(&mut self, length_us: f64) {
         self.context().slice.set((ticks(), length_us));
     }
 
-    /// Whether the script has had its time.
+    /// Returns true if the script has used up its time slice.
     #[inline]
     pub fn is_slice_over(&self) -> bool {
         self.context().is_slice_over()
     }
 
-    /// Run the script until it wants something, or is over.
+    /// Runs the script until it suspends or finishes.
     #[inline]
     pub fn go_on(&mut self) -> Step {
         match self.run.resume(()) {
@@ -300,28 +308,28 @@ impl Machine {
         }
     }
 
-    /// Have the script end with an error, which it can't catch, as soon as it goes on.
+    /// Makes the script abort with an uncatchable error when it is resumed.
     pub fn end(&mut self, text: &'static str) {
         self.context().end.set(Some(text));
     }
 
-    /// What the script wants to be run, and where the reply belongs.
+    /// Returns the arguments of the requested command and the buffer for its reply.
     #[inline]
     pub fn request(&mut self) -> (std::cell::Ref<'_, Words>, std::cell::RefMut<'_, Reply>) {
         let context = self.context();
         (context.words.borrow(), context.reply.borrow_mut())
     }
 
-    /// Whether what the script's commands change is replicated.
+    /// Returns true if the effects of the script's commands are replicated.
     #[inline]
     pub fn is_replicated(&self) -> bool {
         self.context().is_replicated.get()
     }
 
-    /// Write what a script that is over has returned.
+    /// Writes the return value of a finished script to `reply`.
     ///
     /// # Errors
-    /// It has failed, or returned an error.
+    /// The script raised or returned an error.
     pub fn finish(&mut self, reply: &mut Reply) -> Result<(), Failure> {
         let context = self.context();
         let (protocol, has_failed) = (context.reply.borrow().protocol, context.has_failed.get());
@@ -341,13 +349,13 @@ impl Machine {
         result
     }
 
-    /// Free what scripts have left behind.
+    /// Runs a full garbage collection.
     pub fn collect_garbage(&mut self) {
-        // SAFETY: nothing of ours is called by that.
+        // SAFETY: the state is live, and a collection does not call any of our native functions.
         unsafe { ffi::lua_gc(self.state.as_ptr(), ffi::LUA_GCCOLLECT, 0) };
     }
 
-    /// Bytes that the state uses.
+    /// Returns the memory usage of the Lua state in bytes.
     pub fn used_bytes(&self) -> usize {
         self.context().memory.used_bytes()
     }
@@ -355,8 +363,9 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // SAFETY: what a script that is under way has on its stack refers to nothing else than the state and the context,
-        // and both are freed here. That its own destructors do not run leaks a few bytes at most.
+        // SAFETY: the frames of a suspended script only refer to the state and the context, and both are
+        // freed here. Skipping their destructors leaks a few bytes at most. The context came from
+        // `Box::leak`, and is freed last because `lua_close` still uses it.
         unsafe {
             self.run.force_reset();
             ffi::lua_close(self.state.as_ptr());
@@ -365,7 +374,7 @@ impl Drop for Machine {
     }
 }
 
-/// Add a table with these words.
+/// Pushes an array of strings.
 fn push_words<'a>(stack: &mut Stack<'_>, words: impl ExactSizeIterator<Item = &'a [u8]>) {
     stack.push_table(words.len(), 0);
     for (index, word) in (1..).zip(words) {

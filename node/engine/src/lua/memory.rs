@@ -1,4 +1,4 @@
-//! The memory of scripts: counted, and limited.
+//! The Lua allocator, which tracks and limits the memory of scripts.
 
 use std::alloc::{Layout, alloc, dealloc, realloc};
 use std::cell::Cell;
@@ -8,42 +8,41 @@ use std::ptr;
 use super::context::Context;
 use crate::memory::chunk_bytes;
 
-/// Lua's values need no more than this.
+/// Sufficient alignment for any Lua value.
 const ALIGN_BYTES: usize = 16;
 
-/// How much memory a state of Lua's uses, and may use.
+/// The memory usage and limit of a Lua state.
 #[derive(Debug)]
 pub struct Memory {
     used_bytes: Cell<usize>,
     limit_bytes: Cell<usize>,
-    /// While a function of ours runs, it gets what it asks for: Lua would leave the function by a jump otherwise, and
-    /// nothing would be dropped. What is too much is noticed when it returns.
+    /// Disables the limit while Rust code runs. On allocation failure, Lua would jump out of the Rust frame
+    /// without running destructors. The limit is checked when the native function returns.
     is_unlimited: Cell<bool>,
 }
 
 impl Memory {
-    /// No memory yet; a state that begins is given what it needs.
+    /// Creates an empty account. The limit starts disabled, so that the state can be initialised.
     pub fn new(limit_bytes: usize) -> Self {
         Self { used_bytes: Cell::new(0), limit_bytes: Cell::new(limit_bytes), is_unlimited: Cell::new(true) }
     }
 
-    /// Bytes in use, with the allocator's overhead.
+    /// Returns the bytes in use, including allocator overhead.
     pub fn used_bytes(&self) -> usize {
         self.used_bytes.get()
     }
 
-    /// Change the limit.
     pub fn set_limit(&self, bytes: usize) {
         self.limit_bytes.set(bytes);
     }
 
-    /// Whether more is in use than may be.
+    /// Returns true if the usage exceeds the limit.
     #[inline]
     pub fn is_exceeded(&self) -> bool {
         self.used_bytes.get() > self.limit_bytes.get()
     }
 
-    /// Refuse nothing, or what is too much; what was the case before.
+    /// Disables or enables the limit. Returns the previous setting.
     #[inline]
     pub fn set_unlimited(&self, is_unlimited: bool) -> bool {
         self.is_unlimited.replace(is_unlimited)
@@ -60,25 +59,27 @@ impl Memory {
     }
 }
 
-/// Lua's only way to memory.
+/// The `lua_Alloc` callback, through which Lua makes all allocations.
 ///
 /// # Safety
-/// `context` is the [`Context`] of the state, `block` a block of `old_bytes` from here, or null.
+/// `context` must point to the state's [`Context`]. `block` must be null or a block of `old_bytes` bytes
+/// returned by this function.
 pub unsafe extern "C" fn allocate(
     context: *mut c_void,
     block: *mut c_void,
     old_bytes: usize,
     new_bytes: usize,
 ) -> *mut c_void {
-    // SAFETY: the context outlives the state, which was given this pointer together with this function.
+    // SAFETY: `context` is the pointer that was passed to `lua_newstate` with this function, and the
+    // `Context` outlives the state.
     let memory = unsafe { &(*context.cast::<Context>()).memory };
     let old_bytes = if block.is_null() { 0 } else { old_bytes };
     if new_bytes > old_bytes && !memory.allows(new_bytes - old_bytes) {
         return ptr::null_mut();
     }
     let Ok(new_layout) = Layout::from_size_align(new_bytes, ALIGN_BYTES) else { return ptr::null_mut() };
-    // SAFETY: `block` was allocated here with `old_bytes` and the same alignment, or is null; a size of zero is never
-    // allocated.
+    // SAFETY: `block` is null or was allocated here with size `old_bytes` and the same alignment, so
+    // `old_layout` is valid and matches it. The match never allocates zero bytes.
     let new_block = unsafe {
         let old_layout = Layout::from_size_align_unchecked(old_bytes, ALIGN_BYTES);
         match (old_bytes, new_bytes) {

@@ -1,7 +1,7 @@
-//! Scripts: an interpreter for Lua 5.1, and what scripts find in it.
+//! Scripting: the Lua 5.1 interpreter and the API available to scripts.
 //!
-//! Lua's source comes with the crate `lua-src`; `build/edits.rs` says what is different here. A [`Machine`] runs one
-//! script at a time, on a stack of its own, and knows neither keys nor clients.
+//! The Lua source comes from the `lua-src` crate and is patched by `build/edits.rs`. A [`Machine`] runs one
+//! script at a time in a coroutine with its own stack, and has no access to keys or clients.
 
 mod calling;
 mod context;

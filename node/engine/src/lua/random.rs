@@ -1,13 +1,13 @@
-//! Random numbers for scripts: those of `drand48`, which give the same sequence on every machine.
+//! The `drand48` generator behind `math.random`. It produces the same sequence on every platform.
 
-/// A sequence of numbers that its seed determines.
+/// A deterministic pseudo-random number generator.
 #[derive(Clone, Copy, Debug)]
 pub struct Random(u64);
 
 const MULTIPLIER: u64 = 0x5_DEEC_E66D;
 const INCREMENT: u64 = 0xB;
 const STATE_BITS: u32 = 48;
-/// The lower half of a seed's state.
+/// The low 16 bits of the state after seeding.
 const SEEDED: u64 = 0x330E;
 
 impl Default for Random {
@@ -17,18 +17,18 @@ impl Default for Random {
 }
 
 impl Random {
-    /// The sequence of a seed.
+    /// Creates a generator from a seed.
     pub fn from_seed(seed: u32) -> Self {
         Self((u64::from(seed) << 16) | SEEDED)
     }
 
-    /// The next number, of 31 bits.
+    /// Returns the next 31-bit number.
     pub fn next(&mut self) -> u32 {
         self.0 = self.0.wrapping_mul(MULTIPLIER).wrapping_add(INCREMENT) & ((1 << STATE_BITS) - 1);
         (self.0 >> 17) as u32
     }
 
-    /// The next number, as a fraction of one.
+    /// Returns the next number as a float in `[0, 1)`.
     pub fn unit(&mut self) -> f64 {
         const MAX: u32 = i32::MAX as u32;
         f64::from(self.next() % MAX) / f64::from(MAX)

@@ -1,4 +1,4 @@
-//! `server.register_function`: how a library says which functions it has.
+//! `server.register_function`, through which a library declares its functions.
 
 use std::ffi::c_int;
 
@@ -7,7 +7,7 @@ use super::function::{Answer, Raise};
 use super::server_table;
 use super::stack::{Kind, Stack};
 
-/// A function as its library describes it.
+/// A function registered by a library.
 #[derive(Debug)]
 pub struct Registration {
     pub name: Vec<u8>,
@@ -16,7 +16,7 @@ pub struct Registration {
     pub function: c_int,
 }
 
-/// Add the only globals that there are while a library is loaded.
+/// Pushes the restricted table of globals that a library sees while it loads.
 pub fn push_loading_globals(stack: &mut Stack<'_>) {
     stack.push_table(0, 2);
     server_table::push(stack, server_table::WHILE_LOADING);
@@ -29,7 +29,7 @@ pub fn push_loading_globals(stack: &mut Stack<'_>) {
     stack.forbid_unknown();
 }
 
-/// `server.register_function(name, callback)`, or with one table that has these and more as fields.
+/// `server.register_function(name, callback)`, or `server.register_function{...}` with named arguments.
 fn register_function(stack: &mut Stack<'_>) -> Answer {
     let registration = match stack.len() {
         1 if stack.kind(1) == Kind::Table => from_fields(stack),
@@ -109,7 +109,7 @@ fn from_fields(stack: &mut Stack<'_>) -> Result<Registration, &'static str> {
     Ok(Registration { name, description, flags, function })
 }
 
-/// The flags in the table at the top.
+/// Reads the function flags from the table on top of the stack.
 fn read_flags(stack: &mut Stack<'_>) -> Result<Vec<Vec<u8>>, &'static str> {
     const KNOWN: [&[u8]; 5] =
         [b"no-writes", b"allow-oom", b"allow-stale", b"no-cluster", b"allow-cross-slot-keys"];

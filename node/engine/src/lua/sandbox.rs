@@ -1,4 +1,4 @@
-//! The world of a script: Lua's own functions as far as they do no harm, the server's, and nothing that could be changed.
+//! The script sandbox: the safe subset of Lua's standard library plus the server API, all read-only.
 
 use mlua_sys as ffi;
 
@@ -10,10 +10,10 @@ use super::server_table;
 use super::stack::{GLOBALS, Kind, Stack};
 use crate::clock::{ticks, ticks_to_us};
 
-/// Lua's functions that scripts have no use for, or could do harm with.
+/// Standard functions that are removed because they are dangerous or useless in scripts.
 const REMOVED: [&str; 6] = ["dofile", "getfenv", "loadfile", "newproxy", "print", "setfenv"];
 
-/// Fill the empty global table of a new state, and lock it.
+/// Populates the globals of a new Lua state and makes them read-only.
 pub fn furnish(stack: &mut Stack<'_>, for_scripts: bool) {
     for (name, open) in [
         (c"", ffi::luaopen_base as ffi::lua_CFunction),
@@ -21,7 +21,8 @@ pub fn furnish(stack: &mut Stack<'_>, for_scripts: bool) {
         (c"string", ffi::luaopen_string),
         (c"math", ffi::luaopen_math),
     ] {
-        // SAFETY: they are Lua's own, expect their name, and fail only for want of memory, which there is.
+        // SAFETY: these are Lua's own library openers, each called with its name as the only argument. They
+        // can only fail on allocation, and the memory limit is off, so the unprotected call does not raise.
         unsafe {
             ffi::lua_pushcfunction(stack.state(), open);
             ffi::lua_pushstring_(stack.state(), name.as_ptr());
@@ -49,13 +50,13 @@ pub fn furnish(stack: &mut Stack<'_>, for_scripts: bool) {
     lock(stack);
 }
 
-/// Make everything read-only that can be reached from the global table, and the metatable of strings.
+/// Makes all tables reachable from the globals read-only, as well as the string metatable.
 fn lock(stack: &mut Stack<'_>) {
     stack.push_copy(GLOBALS);
     stack.forbid_unknown();
     lock_table(stack);
     stack.pop(1);
-    // Values of the other basic kinds have none, and scripts can't give them one.
+    // The other basic types have no metatable, and scripts cannot set one.
     stack.push_bytes(b"");
     if stack.get_metatable(-1) {
         lock_table(stack);
@@ -64,9 +65,9 @@ fn lock(stack: &mut Stack<'_>) {
     stack.pop(1);
 }
 
-/// Make the table at the top read-only, with all tables in it.
+/// Recursively makes the table on top of the stack read-only.
 pub fn lock_table(stack: &mut Stack<'_>) {
-    // `_G` has itself as an element.
+    // Stop at a table that is already read-only, because `_G` contains itself.
     if stack.is_readonly(-1) || !stack.reserve(4) {
         return;
     }
@@ -85,7 +86,7 @@ pub fn lock_table(stack: &mut Stack<'_>) {
 }
 
 impl Stack<'_> {
-    /// Make it an error to read what the table at the top does not have.
+    /// Makes reading an undefined key of the table on top of the stack raise an error.
     pub fn forbid_unknown(&mut self) {
         self.push_table(0, 1);
         self.add_functions(&[("__index", unknown_global)]);
@@ -93,7 +94,7 @@ impl Stack<'_> {
     }
 }
 
-/// What reading a global variable does that there isn't.
+/// The `__index` metamethod that raises the error for an undefined global.
 fn unknown_global(stack: &mut Stack<'_>) -> Answer {
     let name = String::from_utf8_lossy(stack.bytes(2).unwrap_or_default());
     Raise::text(format!("Script attempted to access nonexistent global variable '{name}'"))
@@ -135,7 +136,7 @@ fn randomseed(stack: &mut Stack<'_>) -> Answer {
     Ok(0)
 }
 
-/// `os.clock()`: seconds, for differences.
+/// `os.clock()`: returns a time in seconds that is only meaningful for measuring intervals.
 fn clock(stack: &mut Stack<'_>) -> Answer {
     stack.push_number(ticks_to_us(ticks()) / 1e6);
     Ok(1)

@@ -1,4 +1,4 @@
-//! The table `server`, which is also called `redis`: what scripts can do besides running commands.
+//! The `server` table (alias `redis`), and its functions other than those that run commands.
 
 use sha1::{Digest, Sha1};
 
@@ -10,7 +10,7 @@ use crate::log_lines;
 use crate::resp::Protocol;
 use crate::version::{REDIS_VERSION, SERVER_NAME, VALKEY_VERSION, Version};
 
-/// What scripts and functions have in common.
+/// The API available to both EVAL scripts and library functions.
 const FUNCTIONS: &[(&str, Function)] = &[
     ("call", call),
     ("pcall", pcall),
@@ -23,7 +23,7 @@ const FUNCTIONS: &[(&str, Function)] = &[
     ("acl_check_cmd", acl_check_cmd),
 ];
 
-/// What only scripts have.
+/// The API available only to EVAL scripts.
 const OF_SCRIPTS: &[(&str, Function)] =
     &[("breakpoint", breakpoint), ("debug", debug), ("replicate_commands", replicate_commands)];
 
@@ -46,10 +46,10 @@ const NUMBERS: &[(&str, f64)] = &[
     ("REPL_ALL", REPL_ALL),
 ];
 
-/// What libraries have while they are loaded, besides the function that registers functions.
+/// The API available while a library loads, in addition to `register_function`.
 pub const WHILE_LOADING: &[(&str, Function)] = &[("log", log)];
 
-/// Make the table and its two names.
+/// Installs the table as the globals `server` and `redis`.
 pub fn install(stack: &mut Stack<'_>, for_scripts: bool) {
     push(stack, FUNCTIONS);
     if for_scripts {
@@ -60,7 +60,7 @@ pub fn install(stack: &mut Stack<'_>, for_scripts: bool) {
     stack.set_field(GLOBALS, "server");
 }
 
-/// Add a table with these functions, and the numbers and texts that belong to them.
+/// Pushes a table with `functions` and the API's constants.
 pub fn push(stack: &mut Stack<'_>, functions: &[(&str, Function)]) {
     stack.push_table(0, 32);
     stack.add_functions(functions);
@@ -111,7 +111,7 @@ fn log(stack: &mut Stack<'_>) -> Answer {
     Ok(0)
 }
 
-/// `server.setresp(version)`: the protocol of the replies that the script gets.
+/// `server.setresp(version)`: selects the protocol of the replies that the script receives.
 fn setresp(stack: &mut Stack<'_>) -> Answer {
     if stack.len() != 1 {
         return Err(push_failure(stack, "ERR server.setresp() requires one argument."));
@@ -135,7 +135,7 @@ fn sha1hex(stack: &mut Stack<'_>) -> Answer {
     Ok(1)
 }
 
-/// The SHA-1 of a text, in 40 hexadecimal digits.
+/// Returns the SHA-1 digest of `text` as 40 lowercase hex digits.
 pub fn sha1_hex(text: &[u8]) -> [u8; 40] {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut hex = [0; 40];
@@ -146,10 +146,10 @@ pub fn sha1_hex(text: &[u8]) -> [u8; 40] {
     hex
 }
 
-/// `server.error_reply(text)`: a value that is an error when the script returns it.
+/// `server.error_reply(text)`: builds a table that becomes an error reply when the script returns it.
 fn error_reply(stack: &mut Stack<'_>) -> Answer {
     let Some(text) = only_string(stack) else { return Ok(1) };
-    // A text without a code in front is only that.
+    // Strip a leading `-`. A single word has no error code, so it gets the prefix `ERR`.
     let text = text.strip_prefix(b"-").unwrap_or(text);
     let text = match memchr::memchr(b' ', text) {
         Some(_) => text.to_vec(),
@@ -161,7 +161,7 @@ fn error_reply(stack: &mut Stack<'_>) -> Answer {
     Ok(1)
 }
 
-/// `server.status_reply(text)`: a value that is a simple string when the script returns it.
+/// `server.status_reply(text)`: builds a table that becomes a simple string reply when the script returns it.
 fn status_reply(stack: &mut Stack<'_>) -> Answer {
     if only_string(stack).is_some() {
         stack.push_table(0, 1);
@@ -171,7 +171,7 @@ fn status_reply(stack: &mut Stack<'_>) -> Answer {
     Ok(1)
 }
 
-/// The only argument, if it is a string; otherwise an error is added, which is the function's result.
+/// Returns the only argument if it is a string. Otherwise pushes an error table for the caller to return.
 fn only_string<'s>(stack: &'s mut Stack<'_>) -> Option<&'s [u8]> {
     if stack.len() != 1 || stack.kind(1) != Kind::String {
         push_failure(stack, "ERR wrong number or type of arguments");
@@ -180,7 +180,8 @@ fn only_string<'s>(stack: &'s mut Stack<'_>) -> Option<&'s [u8]> {
     stack.bytes(1)
 }
 
-/// `server.set_repl(flags)`: whether what follows is replicated. Replicas and the append-only file read one stream.
+/// `server.set_repl(flags)`: enables or disables the propagation of subsequent writes. Replicas and the AOF
+/// share one stream, so any non-zero flags enable both.
 fn set_repl(stack: &mut Stack<'_>) -> Answer {
     if stack.len() != 1 {
         return Err(push_failure(stack, "ERR server.set_repl() requires one argument."));
@@ -194,18 +195,18 @@ fn set_repl(stack: &mut Stack<'_>) -> Answer {
     Ok(0)
 }
 
-/// `server.breakpoint()`: there is no debugger that would stop here.
+/// `server.breakpoint()`: a no-op, because there is no Lua debugger.
 fn breakpoint(stack: &mut Stack<'_>) -> Answer {
     stack.push_boolean(false);
     Ok(1)
 }
 
-/// `server.debug(...)`: there is no debugger that would show it.
+/// `server.debug(...)`: a no-op, because there is no Lua debugger.
 fn debug(_stack: &mut Stack<'_>) -> Answer {
     Ok(0)
 }
 
-/// `server.replicate_commands()`: what a script changes is always replicated command by command.
+/// `server.replicate_commands()`: returns true, because scripts always use effects replication.
 fn replicate_commands(stack: &mut Stack<'_>) -> Answer {
     stack.push_boolean(true);
     Ok(1)

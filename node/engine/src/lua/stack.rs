@@ -1,9 +1,13 @@
-//! Lua's stack, as functions of ours see it: arguments, results and whatever they keep there.
+//! A wrapper around the Lua C API's value stack, which holds the arguments, results and temporaries of native
+//! functions.
 //!
-//! All of Lua's interface for values that is used is here. It is safe for three reasons. Memory is never refused while a
-//! function of ours runs (see [`super::memory`]), and nothing here calls code of a script, so no call leaves by a jump.
-//! Bytes of a string are borrowed from the stack, so what holds them can't be popped. Who pushes more than a few values
-//! asks for room first, with [`Stack::reserve`].
+//! All value operations of the C API that the engine uses are wrapped here. Their safety rests on three
+//! rules:
+//!
+//! - No call raises a Lua error, which would jump over Rust frames. The memory limit is off while Rust code
+//!   runs (see [`super::memory`]), and no method invokes script code or metamethods.
+//! - String bytes borrow the `Stack`, so the string cannot be popped and collected while they are in use.
+//! - Callers pass valid indexes, and call [`Stack::reserve`] before pushing more than a few values.
 
 use std::ffi::{c_int, c_void};
 use std::marker::PhantomData;
@@ -15,18 +19,18 @@ use super::context::Context;
 use super::function::{self, Function, Raise};
 
 unsafe extern "C-unwind" {
-    // What build/edits.rs adds to Lua.
+    // Functions that build/edits.rs adds to Lua.
     fn lua_setreadonly(state: *mut ffi::lua_State, index: c_int, readonly: c_int);
     fn lua_isreadonly(state: *mut ffi::lua_State, index: c_int) -> c_int;
     fn lua_setended(state: *mut ffi::lua_State, ended: c_int);
 }
 
-/// Index of the table of global variables.
+/// Pseudo-index of the table of globals.
 pub const GLOBALS: c_int = ffi::LUA_GLOBALSINDEX;
-/// Index of a table that scripts can't reach.
+/// Pseudo-index of the registry, a table that scripts cannot access.
 pub const REGISTRY: c_int = ffi::LUA_REGISTRYINDEX;
 
-/// What a value is.
+/// The type of a Lua value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// There is no value at the index.
@@ -58,7 +62,7 @@ impl Kind {
         }
     }
 
-    /// Its name in Lua.
+    /// Returns Lua's name for the type.
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "no value",
@@ -74,7 +78,7 @@ impl Kind {
     }
 }
 
-/// Where in a script something happened.
+/// A source location in a script.
 #[derive(Debug)]
 pub struct Place {
     pub source: Vec<u8>,
@@ -82,7 +86,7 @@ pub struct Place {
     pub is_native: bool,
 }
 
-/// The stack of one call. Indexes count from 1 at the bottom, or from -1 at the top.
+/// The Lua stack of the current call. Indexes count up from 1 at the bottom, or down from -1 at the top.
 #[derive(Debug)]
 pub struct Stack<'c> {
     state: NonNull<ffi::lua_State>,
@@ -90,10 +94,11 @@ pub struct Stack<'c> {
 }
 
 impl<'c> Stack<'c> {
-    /// The stack of a state.
+    /// Wraps the stack of `state`.
     ///
     /// # Safety
-    /// The state lives as long as this is used, has a [`Context`], and its memory is unlimited meanwhile.
+    /// While the `Stack` is in use, `state` must stay live, must have a [`Context`] as its allocator data,
+    /// and must have its memory limit disabled.
     #[inline]
     pub unsafe fn new(state: NonNull<ffi::lua_State>) -> Self {
         Self { state, context: PhantomData }
@@ -104,151 +109,160 @@ impl<'c> Stack<'c> {
         self.state.as_ptr()
     }
 
-    /// What the state and its owner share.
+    /// Returns the context shared with the host.
     #[inline]
     pub fn context(&self) -> &'c Context {
         let mut context: *mut c_void = std::ptr::null_mut();
-        // SAFETY: states are made with their context as the allocator's data, which outlives them.
+        // SAFETY: `new` requires a live state whose allocator data is a `Context`, and the context outlives
+        // the state.
         unsafe {
             ffi::lua_getallocf(self.state(), &raw mut context);
             &*context.cast::<Context>()
         }
     }
 
-    /// Number of values.
+    /// Returns the number of values on the stack.
     #[inline]
     pub fn len(&self) -> c_int {
-        // SAFETY: see above, as for all that follows.
+        // SAFETY: the state is live, as `new` requires, and `lua_gettop` only reads it.
         unsafe { ffi::lua_gettop(self.state()) }
     }
 
-    /// Drop values or add nils, until there are so many.
+    /// Pops values or pushes nils until the stack holds `count` values.
     #[inline]
     pub fn set_len(&mut self, count: c_int) {
         debug_assert!(count >= 0);
-        // SAFETY: see above.
+        // SAFETY: the state is live, and callers pass a non-negative count within the stack's capacity.
+        // `&mut self` rules out borrows of the popped strings.
         unsafe { ffi::lua_settop(self.state(), count) }
     }
 
-    /// Drop the last values.
+    /// Pops `count` values.
     #[inline]
     pub fn pop(&mut self, count: c_int) {
         debug_assert!(count <= self.len());
-        // SAFETY: see above.
+        // SAFETY: the state is live, and callers pop at most `len()` values. `&mut self` rules out borrows of
+        // the popped strings.
         unsafe { ffi::lua_settop(self.state(), -count - 1) }
     }
 
-    /// Make room for more values; false if there would be too many.
+    /// Ensures space for `count` more values. Returns false if that would exceed Lua's stack limit.
     #[inline]
     #[must_use]
     pub fn reserve(&mut self, count: c_int) -> bool {
-        // SAFETY: see above.
+        // SAFETY: the state is live and the memory limit is off, so growing the stack does not raise an
+        // error.
         unsafe { ffi::lua_checkstack(self.state(), count) != 0 }
     }
 
-    /// What a value is.
+    /// Returns the type of the value at `index`.
     #[inline]
     pub fn kind(&self, index: c_int) -> Kind {
-        // SAFETY: see above.
+        // SAFETY: the state is live. `lua_type` only reads, and returns `LUA_TNONE` for an index above the
+        // top.
         Kind::of(unsafe { ffi::lua_type(self.state(), index) })
     }
 
-    /// A number, or a string that is one; 0 for everything else.
+    /// Returns the value of a number or numeric string, or 0 for anything else.
     #[inline]
     pub fn number(&self, index: c_int) -> f64 {
-        // SAFETY: see above.
+        // SAFETY: the state is live. `lua_tonumber` accepts a value of any type and never raises an error.
         unsafe { ffi::lua_tonumber(self.state(), index) }
     }
 
-    /// Whether [`Stack::number`] gives the value's own number.
+    /// Returns true if the value is a number or a numeric string.
     #[inline]
     pub fn is_number(&self, index: c_int) -> bool {
-        // SAFETY: see above.
+        // SAFETY: the state is live. `lua_isnumber` accepts a value of any type and never raises an error.
         unsafe { ffi::lua_isnumber(self.state(), index) != 0 }
     }
 
-    /// Whether a value counts as true: all do but nil and false.
+    /// Returns true if the value is truthy, that is, neither nil nor false.
     #[inline]
     pub fn is_true(&self, index: c_int) -> bool {
-        // SAFETY: see above.
+        // SAFETY: the state is live. `lua_toboolean` accepts a value of any type and never raises an error.
         unsafe { ffi::lua_toboolean(self.state(), index) != 0 }
     }
 
-    /// The pointer of a light userdata.
+    /// Returns the pointer of a light userdata.
     #[inline]
     pub fn pointer(&self, index: c_int) -> *mut c_void {
-        // SAFETY: see above.
+        // SAFETY: the state is live. `lua_touserdata` returns null for other types, and the pointer is not
+        // dereferenced here.
         unsafe { ffi::lua_touserdata(self.state(), index) }
     }
 
-    /// The bytes of a string, or the digits of a number, which becomes a string by that.
+    /// Returns the bytes of a string. A number is first converted to a string in place.
     #[inline]
     pub fn bytes(&self, index: c_int) -> Option<&[u8]> {
         let mut length = 0;
-        // SAFETY: the string stays on the stack for as long as the stack is borrowed, so that it is not collected.
+        // SAFETY: `lua_tolstring` returns null or a pointer to `length` bytes. The result borrows `self`, so
+        // the string stays on the stack and is not collected.
         unsafe {
             let start = ffi::lua_tolstring(self.state(), index, &raw mut length);
             (!start.is_null()).then(|| std::slice::from_raw_parts(start.cast(), length))
         }
     }
 
-    /// The length of a table's array, as `#` gives it.
+    /// Returns the length of a table, like the `#` operator.
     #[inline]
     pub fn length_of(&self, index: c_int) -> usize {
-        // SAFETY: see above.
+        // SAFETY: the state is live. `lua_objlen` accepts a value of any type and invokes no metamethods.
         unsafe { ffi::lua_objlen(self.state(), index) }
     }
 
-    /// Add nil.
+    /// Pushes nil.
     #[inline]
     pub fn push_nil(&mut self) {
-        // SAFETY: see above.
+        // SAFETY: the state is live, and callers keep a stack slot free (see `reserve`).
         unsafe { ffi::lua_pushnil(self.state()) }
     }
 
-    /// Add a number.
+    /// Pushes a number.
     #[inline]
     pub fn push_number(&mut self, value: f64) {
-        // SAFETY: see above.
+        // SAFETY: the state is live, and callers keep a stack slot free (see `reserve`).
         unsafe { ffi::lua_pushnumber(self.state(), value) }
     }
 
-    /// Add a truth value.
+    /// Pushes a boolean.
     #[inline]
     pub fn push_boolean(&mut self, value: bool) {
-        // SAFETY: see above.
+        // SAFETY: the state is live, and callers keep a stack slot free (see `reserve`).
         unsafe { ffi::lua_pushboolean(self.state(), c_int::from(value)) }
     }
 
-    /// Add a string.
+    /// Pushes a string.
     #[inline]
     pub fn push_bytes(&mut self, bytes: &[u8]) {
-        // SAFETY: see above; Lua copies them.
+        // SAFETY: Lua copies `bytes` during the call. Callers keep a stack slot free, and the memory limit is
+        // off, so the allocation does not raise an error.
         unsafe { ffi::lua_pushlstring_(self.state(), bytes.as_ptr().cast(), bytes.len()) }
     }
 
-    /// Add a pointer, with which scripts can do nothing.
+    /// Pushes a light userdata, which is opaque to scripts.
     #[inline]
     pub fn push_pointer(&mut self, pointer: *mut c_void) {
-        // SAFETY: see above.
+        // SAFETY: the state is live, and callers keep a stack slot free. Lua never dereferences the pointer.
         unsafe { ffi::lua_pushlightuserdata(self.state(), pointer) }
     }
 
-    /// Add an empty table with room for so many elements and fields.
+    /// Pushes an empty table, preallocated for `elements` array elements and `fields` other fields.
     #[inline]
     pub fn push_table(&mut self, elements: usize, fields: usize) {
-        // What is claimed to come may be more than what comes.
+        // Cap the size hints, because an announced length may exceed the actual data.
         let room = |count: usize| count.min(1 << 16) as c_int;
-        // SAFETY: see above.
+        // SAFETY: callers keep a stack slot free. The sizes are capped and the memory limit is off, so the
+        // allocation does not raise an error.
         unsafe { ffi::lua_createtable(self.state(), room(elements), room(fields)) }
     }
 
-    /// Add one of our functions.
+    /// Pushes a native function.
     pub fn push_function(&mut self, function: Function) {
         function::push(self, function);
     }
 
-    /// Put functions into the table at the top.
+    /// Stores `functions` in the table on top of the stack.
     pub fn add_functions(&mut self, functions: &[(&str, Function)]) {
         for (name, function) in functions {
             self.push_function(*function);
@@ -256,37 +270,38 @@ impl<'c> Stack<'c> {
         }
     }
 
-    /// Add a value once more.
+    /// Pushes a copy of the value at `index`.
     #[inline]
     pub fn push_copy(&mut self, index: c_int) {
-        // SAFETY: see above.
+        // SAFETY: the state is live, and callers pass a valid index and keep a stack slot free.
         unsafe { ffi::lua_pushvalue(self.state(), index) }
     }
 
-    /// Take a value out; those behind it move up.
+    /// Removes the value at `index`, shifting the values above it down.
     #[inline]
     pub fn remove(&mut self, index: c_int) {
-        // SAFETY: see above.
+        // SAFETY: the state is live, and callers pass a valid stack index. `&mut self` rules out borrows of
+        // the removed value.
         unsafe { ffi::lua_remove(self.state(), index) }
     }
 
-    /// Move the last value to an index; those from there on move down.
+    /// Moves the top value to `index`, shifting the values from there upwards.
     #[inline]
     pub fn insert(&mut self, index: c_int) {
-        // SAFETY: see above.
+        // SAFETY: the state is live, and callers pass a valid stack index. `lua_insert` only reorders values.
         unsafe { ffi::lua_insert(self.state(), index) }
     }
 
-    /// Replace the key at the top by what the table has there.
+    /// Replaces the key on top of the stack with its value in `table`, and returns the value's type.
     #[inline]
     pub fn get(&mut self, table: c_int) -> Kind {
         debug_assert_eq!(self.kind(table), Kind::Table);
-        // SAFETY: see above.
+        // SAFETY: callers pass the index of a table and have pushed a key. Raw access invokes no metamethods.
         unsafe { ffi::lua_rawget_(self.state(), table) };
         self.kind(-1)
     }
 
-    /// Add what a table has under a name.
+    /// Pushes `table[name]` and returns its type.
     #[inline]
     pub fn get_field(&mut self, table: c_int, name: &str) -> Kind {
         let table = self.absolute(table);
@@ -294,26 +309,28 @@ impl<'c> Stack<'c> {
         self.get(table)
     }
 
-    /// Add an element of a table's array.
+    /// Pushes `table[index]` and returns its type.
     #[inline]
     pub fn get_element(&mut self, table: c_int, index: c_int) -> Kind {
         debug_assert_eq!(self.kind(table), Kind::Table);
-        // SAFETY: see above.
+        // SAFETY: callers pass the index of a table and keep a stack slot free. Raw access invokes no
+        // metamethods.
         unsafe { ffi::lua_rawgeti_(self.state(), table, index) };
         self.kind(-1)
     }
 
-    /// Store the value at the top under the key below it, and drop both. A key is neither nil nor "not a number", and the
-    /// table is not read-only.
+    /// Pops a value and the key below it, and stores them in `table`. The key must not be nil or NaN, and the
+    /// table must not be read-only.
     #[inline]
     pub fn set(&mut self, table: c_int) {
         debug_assert!(self.kind(table) == Kind::Table && !self.is_readonly(table));
         debug_assert_ne!(self.kind(-2), Kind::Nil);
-        // SAFETY: see above.
+        // SAFETY: callers pass a writable table and a key that is not nil or NaN, and the memory limit is
+        // off, so `lua_rawset` does not raise an error. It invokes no metamethods.
         unsafe { ffi::lua_rawset(self.state(), table) }
     }
 
-    /// Store the value at the top under a name, and drop it.
+    /// Pops a value and stores it as `table[name]`.
     #[inline]
     pub fn set_field(&mut self, table: c_int, name: &str) {
         let table = self.absolute(table);
@@ -322,81 +339,90 @@ impl<'c> Stack<'c> {
         self.set(table);
     }
 
-    /// Store the value at the top as an element of a table's array, and drop it.
+    /// Pops a value and stores it as `table[index]`.
     #[inline]
     pub fn set_element(&mut self, table: c_int, index: c_int) {
         debug_assert!(self.kind(table) == Kind::Table && !self.is_readonly(table));
-        // SAFETY: see above.
+        // SAFETY: callers pass a writable table and have pushed a value, and the memory limit is off, so
+        // `lua_rawseti` does not raise an error. It invokes no metamethods.
         unsafe { ffi::lua_rawseti_(self.state(), table, index) }
     }
 
-    /// Replace the key at the top by the next one and its value; false at the end, when the key is dropped. The table
-    /// must not get new keys meanwhile.
+    /// Pops a key and pushes the next key and value of `table`. At the end, pushes nothing and returns false.
+    /// No keys may be added to the table during the traversal.
     #[inline]
     pub fn next(&mut self, table: c_int) -> bool {
-        // SAFETY: see above; the key is one of the table's, or nil.
+        // SAFETY: callers pass the index of a table and keep a stack slot free. The key on top is nil or an
+        // existing key, so `lua_next` does not raise an error.
         unsafe { ffi::lua_next(self.state(), table) != 0 }
     }
 
-    /// Make the table at the top the metatable of another, and drop it.
+    /// Pops a table and sets it as the metatable of `table`.
     pub fn set_metatable(&mut self, table: c_int) {
-        // SAFETY: see above.
+        // SAFETY: callers pass the index of a writable table and have pushed the metatable, so no error is
+        // raised.
         unsafe { ffi::lua_setmetatable(self.state(), table) };
     }
 
-    /// Add a value's metatable, if it has one.
+    /// Pushes the metatable of the value at `index`. If it has none, pushes nothing and returns false.
     pub fn get_metatable(&mut self, index: c_int) -> bool {
-        // SAFETY: see above.
+        // SAFETY: the state is live, and callers keep a stack slot free. `lua_getmetatable` accepts a value
+        // of any type.
         unsafe { ffi::lua_getmetatable(self.state(), index) != 0 }
     }
 
-    /// Make the table at the top the globals of a function, and drop it.
+    /// Pops a table and sets it as the environment of `function`.
     pub fn set_globals_of(&mut self, function: c_int) {
         debug_assert!(self.kind(function) == Kind::Function && self.kind(-1) == Kind::Table);
-        // SAFETY: see above.
+        // SAFETY: callers pass the index of a function and have pushed a table, as `lua_setfenv` requires.
         unsafe { ffi::lua_setfenv(self.state(), function) };
     }
 
-    /// Let nobody change a table, or everybody.
+    /// Sets or clears the read-only flag of a table.
     pub fn set_readonly(&mut self, table: c_int, readonly: bool) {
         debug_assert_eq!(self.kind(table), Kind::Table);
-        // SAFETY: see above.
+        // SAFETY: the state is live, and callers pass the index of a table. `lua_setreadonly` only sets a
+        // flag in it.
         unsafe { lua_setreadonly(self.state(), table, c_int::from(readonly)) }
     }
 
-    /// Whether nobody can change a table.
+    /// Returns true if the table is read-only.
     pub fn is_readonly(&self, table: c_int) -> bool {
-        // SAFETY: see above.
+        // SAFETY: the state is live, and callers pass the index of a table. `lua_isreadonly` only reads its
+        // flag.
         unsafe { lua_isreadonly(self.state(), table) != 0 }
     }
 
-    /// Let errors pass all of the script's own attempts to catch them, or not.
+    /// Sets whether the script is being aborted. While it is, the script cannot catch errors.
     pub fn set_ended(&mut self, ended: bool) {
-        // SAFETY: see above.
+        // SAFETY: the state is live, and `lua_setended` only sets a flag in it.
         unsafe { lua_setended(self.state(), c_int::from(ended)) }
     }
 
-    /// Keep the value at the top where scripts can't reach it, and drop it. It is found again in [`REGISTRY`].
+    /// Pops a value, stores it in the [`REGISTRY`], and returns its reference.
     pub fn keep(&mut self) -> c_int {
-        // SAFETY: see above.
+        // SAFETY: callers have pushed a value. The registry is a writable table and the memory limit is off,
+        // so no error is raised.
         unsafe { ffi::luaL_ref(self.state(), REGISTRY) }
     }
 
-    /// Forget a value of [`Stack::keep`].
+    /// Releases a reference returned by [`Stack::keep`].
     pub fn forget(&mut self, reference: c_int) {
-        // SAFETY: see above.
+        // SAFETY: callers pass a reference from `keep` and release it only once. The registry is writable, so
+        // no error is raised.
         unsafe { ffi::luaL_unref(self.state(), REGISTRY, reference) }
     }
 
-    /// An index that stays right when values are added.
+    /// Converts `index` to an absolute index, which stays valid when more values are pushed.
     #[inline]
     pub fn absolute(&self, index: c_int) -> c_int {
         if index < 0 && index > REGISTRY { self.len() + index + 1 } else { index }
     }
 
-    /// Put the place in the script that called this function in front of the text at the top.
+    /// Prefixes the string on top of the stack with the source location of the calling script.
     pub fn add_place(&mut self) {
-        // SAFETY: see above.
+        // SAFETY: the top value is a string and `luaL_where` pushes another, so `lua_concat` invokes no
+        // metamethods. The memory limit is off, so no error is raised.
         unsafe {
             ffi::luaL_where(self.state(), 1);
             ffi::lua_insert(self.state(), -2);
@@ -404,9 +430,11 @@ impl<'c> Stack<'c> {
         }
     }
 
-    /// What was running `level` calls above this one.
+    /// Returns the source location of the frame `level` calls above the current one.
     pub fn place(&self, level: c_int) -> Option<Place> {
-        // SAFETY: see above; `lua_getinfo` fills what it is asked for, and its texts live as long as the function.
+        // SAFETY: `lua_Debug` is a plain C struct, so all zeros is valid. After a successful `lua_getstack`,
+        // `lua_getinfo` with "Sl" sets `source` and `what` to C strings that live as long as the frame's
+        // function.
         unsafe {
             let mut found = std::mem::zeroed::<ffi::lua_Debug>();
             if ffi::lua_getstack(self.state(), level, &raw mut found) == 0 {
@@ -422,40 +450,41 @@ impl<'c> Stack<'c> {
     }
 }
 
-/// Arguments that have to be of a kind.
+/// Type-checked access to arguments.
 impl Stack<'_> {
-    /// An argument that is a number, or a string that is one.
+    /// Returns a numeric argument.
     ///
     /// # Errors
-    /// It is something else.
+    /// The argument is neither a number nor a numeric string.
     pub fn number_argument(&self, index: c_int) -> Result<f64, Raise> {
         if self.is_number(index) { Ok(self.number(index)) } else { Err(self.wrong_kind(index, Kind::Number)) }
     }
 
-    /// A whole number as an argument; a fraction is cut off.
+    /// Returns a numeric argument, truncated to an integer.
     ///
     /// # Errors
-    /// It is no number.
+    /// The argument is neither a number nor a numeric string.
     pub fn integer_argument(&self, index: c_int) -> Result<i64, Raise> {
         self.number_argument(index).map(whole)
     }
 
-    /// An argument that is a string or a number.
+    /// Returns a string argument. A number is converted to a string.
     ///
     /// # Errors
-    /// It is something else.
+    /// The argument is neither a string nor a number.
     pub fn bytes_argument(&self, index: c_int) -> Result<&[u8], Raise> {
         self.bytes(index).ok_or_else(|| self.wrong_kind(index, Kind::String))
     }
 
-    /// The error for an argument that is not of the wanted kind.
+    /// Returns the error for an argument of the wrong type.
     pub fn wrong_kind(&self, index: c_int, wanted: Kind) -> Raise {
         let found = self.kind(index).name();
         Raise::Argument(index, format!("{} expected, got {found}", wanted.name()))
     }
 }
 
-/// A number without its fraction; what no integer comes near is the smallest one, as processors have it.
+/// Truncates a number to an integer. NaN and out-of-range values become `i64::MIN`, as with a C cast on
+/// x86-64.
 #[inline]
 pub fn whole(value: f64) -> i64 {
     const LIMIT: f64 = 9_223_372_036_854_775_808.0;

@@ -1,11 +1,11 @@
-//! Scripts on a machine alone.
+//! Tests of the Lua interpreter in isolation, without a server.
 
 use super::{Machine, Step};
 use crate::resp::Reply;
 
 const LIMIT_BYTES: usize = 16 << 20;
 
-/// Run a script whose commands are all answered with their own words; its reply or its error.
+/// Runs a script, answering each command with an echo of its arguments. Returns the script's reply or error.
 fn run(machine: &mut Machine, code: &str) -> String {
     let compiled = match machine.compile(code.as_bytes(), c"@user_script") {
         Ok(compiled) => compiled,
@@ -109,31 +109,31 @@ fn memory_and_depth_are_bounded() {
 fn the_memory_errors_of_lua_5_1_5_are_mended() {
     let mut machine = Machine::new(LIMIT_BYTES).unwrap();
     for (code, reply) in [
-        // The name of a chunk was freed while the chunk was parsed (CVE-2025-49844). This one, which ends at the zero, is
-        // nobody else's, and garbage is collected with each piece.
+        // CVE-2025-49844: the chunk name was freed during parsing. This name is cut at the NUL byte, so
+        // nothing else references it, and the reader collects garbage for every piece.
         (
             "local pieces, at = {'local a = 1 ', 'local b = ', '}'}, 0 \
              local function next() at = at + 1 collectgarbage() return pieces[at] end \
              return select(2, load(next, '=name' .. #KEYS .. '\\0rest'))",
             " name1:1: unexpected symbol near '}' ",
         ),
-        // The number of elements overflowed (CVE-2025-46817).
+        // CVE-2025-46817: the element count in `unpack` overflowed.
         ("return {pcall(unpack, {}, -2147483648, 2147483647)}", " too many results to unpack "),
         ("return {pcall(unpack, {}, 0, 2147483647)}", " too many results to unpack "),
         ("return {unpack({7}, 1, 1)}", "*1 :7 "),
-        // The signs of a long bracket were counted in too few bits (CVE-2025-46819).
+        // CVE-2025-46819: the count of `=` signs in a long bracket overflowed.
         (
             "local signs = string.rep('=', 100000) \
              return loadstring('return [' .. signs .. '[text]=]' .. ']' .. signs .. ']')()",
             "$7 text]=] ",
         ),
-        // All texts share one metatable, which a script could change for the next ones (CVE-2025-46818).
+        // CVE-2025-46818: all strings share one metatable, which a script could modify for later scripts.
         (
             "return {pcall(function() getmetatable('').__index = function() return 1 end end)}",
             " user_script:1: Attempt to modify a readonly table ",
         ),
         ("return ('x'):len()", ":1 "),
-        // What is compiled already would be believed.
+        // Precompiled bytecode is rejected, because Lua would run it without verification.
         ("return {loadstring(string.dump(function() return 1 end))}", "*0 "),
     ] {
         let found = run(&mut machine, code);

@@ -1,14 +1,14 @@
-//! What a script returns, as a reply.
+//! Conversion of a script's return value to a RESP reply.
 
 use super::failure::{until_zero, without_last_breaks};
 use super::stack::{Kind, Stack, whole};
 use crate::resp::{Protocol, Reply};
 
-/// Tables inside each other; one may contain itself.
+/// Maximum table nesting, which also stops the recursion for a table that contains itself.
 const DEPTH_MAX: u32 = 1_000;
 
-/// Write the value at the top as a reply, and drop it. `protocol` is the one that the script has chosen, `depth` how many
-/// tables it is in.
+/// Pops the top value and writes it as a reply. `protocol` is the one that the script selected, and `depth`
+/// is the current table nesting level.
 pub fn write_value(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, depth: u32) {
     if depth > DEPTH_MAX || !stack.reserve(6) {
         reply.error("ERR reached lua stack limit");
@@ -30,7 +30,7 @@ pub fn write_value(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol,
 
 fn write_table(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, depth: u32) {
     let before = stack.len();
-    // Most tables are arrays, which a look at the first element tells, unless they say that they are something else.
+    // A table is an array unless it has a field that marks it as another reply type.
     if write_error(stack, reply)
         || write_status(stack, reply)
         || write_double(stack, reply)
@@ -51,7 +51,8 @@ fn write_table(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, dep
     reply.end_array(begun, count as usize);
 }
 
-/// Add the field of a table that tells its kind; false if it is not of the expected kind itself.
+/// Pushes the field `name` of the top table if it has type `kind`. Otherwise pushes nothing and returns
+/// false.
 fn has(stack: &mut Stack<'_>, name: &str, kind: Kind) -> bool {
     if stack.get_field(-1, name) == kind {
         return true;

@@ -1,4 +1,5 @@
-//! The fields of a large hash as records: an expiry if the field has one, two compact lengths, name and value.
+//! The record layout of a field in a large hash: an optional expiry time, two compact lengths, the name and
+//! the value.
 
 use std::ptr::NonNull;
 
@@ -8,7 +9,6 @@ use crate::keyspace::Cell;
 
 const EXPIRY_BYTES: usize = size_of::<i64>();
 
-/// A field of a hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Field<'a> {
     pub name: &'a [u8],
@@ -18,25 +18,28 @@ pub struct Field<'a> {
 }
 
 impl Field<'_> {
-    /// Whether the field's time is over.
+    /// Returns true if the field has expired at `now_ms`.
     #[inline]
     pub fn is_expired(&self, now_ms: i64) -> bool {
         self.expiry_ms.is_some_and(|expiry_ms| expiry_ms <= now_ms)
     }
 }
 
-/// Records of fields. Those that expire are the volatile ones, so a cell shows whether its record begins with an
-/// expiry.
+/// The [`Record`] format for hash fields. A field with an expiry is stored as a volatile record, so the
+/// cell's volatile flag indicates whether the record starts with an expiry time.
 pub struct FieldRecord;
 
-// SAFETY: the expiry is there exactly if the cell is volatile, and the lengths say where name and value end.
+// SAFETY: `read` decodes exactly the layout that `write` produces and `size` measures. The expiry is present
+// if and only if the cell is volatile, and the two stored lengths delimit the name and the value.
 unsafe impl Record for FieldRecord {
     type View<'a> = Field<'a>;
 
     #[inline]
     unsafe fn read<'a>(cell: Cell) -> Field<'a> {
         let start = cell.pointer();
-        // SAFETY: the parts lie one behind the other as `write` put them; the expiry, at the start, is aligned.
+        // SAFETY: the caller guarantees that `cell` points to a live record produced by `write`, so the
+        // optional expiry, both lengths, the name and the value are initialised and contiguous. The expiry is
+        // at the start of the block, which is 8-byte aligned.
         unsafe {
             let (expiry_ms, place) = if cell.is_volatile() {
                 (Some(start.cast::<i64>().read()), start.add(EXPIRY_BYTES))
@@ -78,7 +81,8 @@ unsafe impl Record for FieldRecord {
     #[inline]
     unsafe fn write(field: Field<'_>, block: NonNull<u8>) {
         let Field { name, value, expiry_ms } = field;
-        // SAFETY: the caller gives `size(field)` bytes, which are the sum of these parts, aligned to eight.
+        // SAFETY: the caller provides an 8-byte-aligned block of `size(field)` bytes, which is the total size
+        // of the parts written here.
         unsafe {
             let mut place = block;
             if let Some(expiry_ms) = expiry_ms {

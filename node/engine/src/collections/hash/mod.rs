@@ -1,4 +1,4 @@
-//! Hashes: fields with their values.
+//! The hash data type.
 
 mod field;
 mod object;
@@ -10,16 +10,17 @@ pub use object::{FieldsExpired, HashObject};
 pub use packed_hash::PackedHash;
 pub use view::{Fields, HashView};
 
-/// Up to where OBJECT ENCODING calls a hash a listpack: `hash-max-listpack-entries` and `hash-max-listpack-value`.
+/// The limits up to which OBJECT ENCODING reports a hash as `listpack`: `hash-max-listpack-entries` and
+/// `hash-max-listpack-value`.
 #[derive(Clone, Copy, Debug)]
 pub struct HashLimits {
     pub entries: usize,
-    /// Bytes of a name or value.
+    /// Maximum length of a field name or value.
     pub value_bytes: usize,
 }
 
 impl HashLimits {
-    /// Whether a field is too long for a listpack.
+    /// Returns true if the name or the value is too long for the `listpack` encoding.
     #[inline]
     fn is_long(&self, name: &[u8], value: &[u8]) -> bool {
         name.len() > self.value_bytes || value.len() > self.value_bytes

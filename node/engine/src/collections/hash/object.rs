@@ -1,4 +1,4 @@
-//! A large hash, or one with fields that expire.
+//! The representation of a hash that is large or has fields with an expiry.
 
 use std::cell::Cell;
 
@@ -7,36 +7,36 @@ use crate::collections::{RecordTable, Records};
 use crate::keyspace::{KeyHasher, NewExpiry};
 use crate::memory::SlabAllocator;
 
-/// A hash of records in slabs.
+/// A hash whose fields are slab-allocated records in a hash table.
 ///
-/// Fields whose time is over stay until they are overwritten or [`expire_step`](Self::expire_step) finds them;
-/// methods that are given the time do not see them.
+/// An expired field stays in the table until it is overwritten or [`expire_step`](Self::expire_step) removes
+/// it. Methods that take the current time ignore expired fields.
 pub struct HashObject {
     fields: RecordTable<FieldRecord>,
-    /// Whether OBJECT ENCODING says `listpack`.
+    /// Whether OBJECT ENCODING reports `listpack`.
     listpack: bool,
     /// No field expires before this Unix time in milliseconds.
     earliest_ms: i64,
-    /// Where the walk over fields that expire goes on, and the earliest expiry it has met on its way.
+    /// The cursor of the active expiry scan, and the earliest expiry time that the scan has seen so far.
     walk: u64,
     walk_earliest_ms: i64,
-    /// When active expiry is to look at the hash: its place in the keyspace's queue.
+    /// The time for which the hash is scheduled in the keyspace's active expiry queue.
     queued_ms: Cell<i64>,
 }
 
-/// What one step of removing expired fields did.
+/// The result of one [`HashObject::expire_step`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FieldsExpired {
-    /// Fields with an expiry that were looked at.
+    /// Number of fields with an expiry that were examined.
     pub examined: usize,
-    /// Names of those that were removed.
+    /// Names of the removed fields.
     pub expired: Vec<Box<[u8]>>,
-    /// Whether the walk came to its end: nothing is left to remove for now.
+    /// Whether the scan is complete, so that nothing is left to remove for now.
     pub finished: bool,
 }
 
 impl HashObject {
-    /// An empty hash.
+    /// Creates an empty hash.
     pub fn new(hasher: &KeyHasher, listpack: bool) -> Self {
         let fields = RecordTable::new(hasher);
         let never_ms = i64::MAX;
@@ -50,35 +50,35 @@ impl HashObject {
         }
     }
 
-    /// Number of fields, those included whose time is over.
+    /// Returns the number of fields, including expired ones.
     #[inline]
     pub fn len(&self) -> usize {
         self.fields.len()
     }
 
-    /// Whether there are no fields at all.
+    /// Returns true if the hash has no fields, not even expired ones.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.fields.is_empty()
     }
 
-    /// Number of fields that expire.
+    /// Returns the number of fields that have an expiry.
     #[inline]
     pub fn volatile_len(&self) -> usize {
         self.fields.volatile_len()
     }
 
-    /// Whether OBJECT ENCODING calls it a listpack.
+    /// Returns true if OBJECT ENCODING reports `listpack`.
     pub fn says_listpack(&self) -> bool {
         self.listpack
     }
 
-    /// Let OBJECT ENCODING say `hashtable` from now on.
+    /// Makes OBJECT ENCODING report `hashtable` from now on.
     pub fn say_hashtable(&mut self) {
         self.listpack = false;
     }
 
-    /// Bytes of memory in use.
+    /// Returns the memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Self>() - size_of_val(&self.fields) + self.fields.memory_bytes()
     }
@@ -88,69 +88,71 @@ impl HashObject {
         self.fields.relocate(slabs, place, |_| ())
     }
 
-    /// A Unix time in milliseconds before which no field expires.
+    /// Returns a lower bound on the expiry times of all fields, as a Unix time in milliseconds.
     pub fn earliest_ms(&self) -> i64 {
         self.earliest_ms
     }
 
-    /// When active expiry is to look at it, and when it should: both never if no field expires.
+    /// Returns the time for which the hash is scheduled for active expiry, and the time for which it should
+    /// be scheduled. `i64::MAX` means never.
     pub fn queued_ms(&self) -> (i64, i64) {
         (self.queued_ms.get(), if self.volatile_len() > 0 { self.earliest_ms } else { i64::MAX })
     }
 
-    /// Whether a field expires, or one did when active expiry heard of it last.
+    /// Returns true if a field has an expiry or the hash is still in the active expiry queue.
     #[inline]
     pub fn concerns_expiry(&self) -> bool {
         self.queued_ms() != (i64::MAX, i64::MAX)
     }
 
-    /// Note that active expiry will look at it at a time, or when it should; returns the time that counted before, and the
-    /// one that counts now.
+    /// Records that the hash is scheduled for active expiry at `at_ms`, or at its earliest field expiry if
+    /// `at_ms` is `None`. Returns the previous and the new scheduled time.
     pub fn queue(&self, at_ms: Option<i64>) -> (i64, i64) {
         let (before_ms, due_ms) = self.queued_ms();
         self.queued_ms.set(at_ms.unwrap_or(due_ms));
         (before_ms, self.queued_ms.get())
     }
 
-    /// Whether some field's time may be over.
+    /// Returns true if any field may have expired at `now_ms`.
     #[inline]
     pub fn may_have_expired(&self, now_ms: i64) -> bool {
         self.earliest_ms <= now_ms
     }
 
-    /// A field, unless its time is over.
+    /// Returns the field called `name`, unless it has expired.
     #[inline]
     pub fn field(&self, name: &[u8], now_ms: i64) -> Option<Field<'_>> {
         self.fields.find(name).filter(|field| !field.is_expired(now_ms))
     }
 
-    /// All fields, those included whose time is over.
+    /// Iterates over all fields, including expired ones.
     #[inline]
     pub fn records(&self) -> Records<'_, FieldRecord> {
         self.fields.iter()
     }
 
-    /// The field at `rank` of the table's order, its time over or not.
+    /// Returns the field at `rank` in table order, even if it has expired.
     pub fn nth(&self, rank: usize) -> Option<Field<'_>> {
         self.fields.nth(rank)
     }
 
-    /// One step of a scan, see [`RecordTable::scan`]; visits also fields whose time is over.
+    /// Runs one scan step, including expired fields. See [`RecordTable::scan`].
     pub fn scan<'a>(&'a self, cursor: u64, count: usize, visit: impl FnMut(Field<'a>)) -> u64 {
         self.fields.scan(cursor, count, visit)
     }
 
-    /// The next fields, their time over or not, see [`RecordTable::batch`].
+    /// Visits the next batch of fields, including expired ones. See [`RecordTable::batch`].
     pub fn batch<'a>(&'a self, cursor: u64, visit: impl FnMut(Field<'a>)) -> u64 {
         self.fields.batch(cursor, visit)
     }
 
-    /// Add a field that does not expire; there must be none of its name.
+    /// Adds a field without an expiry. The hash must not contain a field with this name.
     pub fn insert(&mut self, slabs: &mut SlabAllocator, name: &[u8], value: &[u8]) {
         self.fields.insert(slabs, Field { name, value, expiry_ms: None });
     }
 
-    /// Set a field; true if it is new, or was there only because it had expired and not been removed yet.
+    /// Sets a field. Returns true if the field is new or replaces an expired field that had not been removed
+    /// yet.
     #[inline]
     pub fn put(
         &mut self,
@@ -187,13 +189,14 @@ impl HashObject {
         new || revived
     }
 
-    /// Remove a field; false if there is none, or none whose time is not over.
+    /// Removes a field. Returns false if the field does not exist or has expired.
     pub fn remove(&mut self, slabs: &mut SlabAllocator, name: &[u8], now_ms: i64) -> bool {
         let seen = self.volatile_len() == 0 || self.field(name, now_ms).is_some();
         seen && self.fields.remove(slabs, name)
     }
 
-    /// Let a field expire at a Unix time in milliseconds, or never; false if there is none.
+    /// Sets a field's expiry to a Unix time in milliseconds, or clears it. Returns false if the field does
+    /// not exist or has expired.
     pub fn set_expiry(
         &mut self,
         slabs: &mut SlabAllocator,
@@ -216,8 +219,8 @@ impl HashObject {
         self.walk_earliest_ms = self.walk_earliest_ms.min(expiry_ms);
     }
 
-    /// Look at about `budget` of the fields that expire, going on from the last step, and remove those whose time is
-    /// over. Does nothing while no field's time can be over.
+    /// Examines about `budget` fields with an expiry, resuming from the previous step, and removes the
+    /// expired ones. Does nothing if no field can have expired yet.
     pub fn expire_step(&mut self, slabs: &mut SlabAllocator, now_ms: i64, budget: usize) -> FieldsExpired {
         let mut step = FieldsExpired::default();
         if !self.may_have_expired(now_ms) {
@@ -242,13 +245,13 @@ impl HashObject {
         step
     }
 
-    /// A copy that shares nothing with it.
+    /// Returns a deep copy.
     pub fn duplicate(&self, slabs: &mut SlabAllocator) -> Self {
         let fields = self.fields.duplicate(slabs);
         Self { fields, walk: 0, walk_earliest_ms: i64::MAX, queued_ms: Cell::new(i64::MAX), ..*self }
     }
 
-    /// Free up to `budget` fields; true when none is left.
+    /// Frees up to `budget` fields. Returns true when all fields are freed.
     pub fn free_step(&mut self, slabs: &mut SlabAllocator, budget: usize) -> bool {
         self.fields.free_step(slabs, budget)
     }

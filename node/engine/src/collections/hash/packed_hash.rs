@@ -1,15 +1,16 @@
-//! A small hash, taken out of its entry to be changed: name, value, name, value, in the order in which fields came.
+//! A small hash, copied out of its keyspace entry for modification. Names and values alternate, in insertion
+//! order.
 
 use super::{Field, HashLimits, HashObject, HashView};
 use crate::collections::{Object, packed};
 use crate::keyspace::{KeyHasher, PackedForm, ValueType};
 use crate::memory::SlabAllocator;
 
-/// A packed hash in a buffer. Its fields do not expire.
+/// A packed hash in an owned buffer. Its fields cannot have an expiry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PackedHash {
     bytes: Vec<u8>,
-    /// Whether OBJECT ENCODING says `hashtable`.
+    /// Whether OBJECT ENCODING reports `hashtable`.
     hashtable: bool,
 }
 
@@ -42,23 +43,23 @@ impl PackedForm for PackedHash {
 }
 
 impl PackedHash {
-    /// An empty hash.
+    /// Creates an empty hash.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Let OBJECT ENCODING say `hashtable` from now on.
+    /// Makes OBJECT ENCODING report `hashtable` from now on.
     pub fn say_hashtable(&mut self) {
         self.hashtable = true;
     }
 
-    /// The hash, to be read.
+    /// Returns a read-only view of the hash.
     #[inline]
     pub fn view(&self) -> HashView<'_> {
         HashView::of_packed(&self.bytes)
     }
 
-    /// Set a field; true if it is new.
+    /// Sets a field. Returns true if the field is new.
     pub fn put(&mut self, name: &[u8], value: &[u8], limits: &HashLimits) -> bool {
         self.hashtable |= limits.is_long(name, value);
         let count = match packed::find(&self.bytes, name, 2) {
@@ -76,7 +77,7 @@ impl PackedHash {
         true
     }
 
-    /// Remove a field; false if there is none.
+    /// Removes a field. Returns false if the field does not exist.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         let Ok(found) = packed::find(&self.bytes, name, 2) else { return false };
         let old = packed::element_at(&self.bytes, found.end).expect("a value follows every name");
@@ -97,14 +98,14 @@ fn replace_value(bytes: &mut Vec<u8>, places: std::ops::Range<usize>, value: &[u
     }
 }
 
-/// The value of a field of a packed hash.
+/// Returns the value of the field called `name` in a packed hash.
 #[inline]
 pub(super) fn get<'a>(bytes: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
     let found = packed::find(bytes, name, 2).ok()?;
     packed::element_at(bytes, found.end).map(|value| value.bytes)
 }
 
-/// The fields of a packed hash.
+/// Iterates over the fields of a packed hash.
 #[inline]
 pub(super) fn pairs(bytes: &[u8]) -> Pairs<'_> {
     Pairs(packed::elements(bytes))

@@ -1,11 +1,12 @@
-//! A hash of either form, to be read.
+//! A read-only view of a hash in either representation.
 
 use super::packed_hash::{Pairs, get, pairs};
 use super::{Field, HashObject};
 use crate::collections::{Object, Records, packed};
 use crate::keyspace::Collection;
 
-/// A hash as it lies in the keyspace, at one moment: expired fields are not there, except where that is stated.
+/// A read-only view of a stored hash at a fixed time. Expired fields are hidden unless a method states
+/// otherwise.
 #[derive(Clone, Copy, Debug)]
 pub struct HashView<'a> {
     form: Form<'a>,
@@ -19,7 +20,7 @@ enum Form<'a> {
 }
 
 impl<'a> HashView<'a> {
-    /// The view of a hash; panics if the collection is of another type.
+    /// Creates a view of a hash. Panics if the collection is of another type.
     #[inline]
     pub fn new(collection: Collection<'a>, now_ms: i64) -> Self {
         let form = match collection {
@@ -30,17 +31,17 @@ impl<'a> HashView<'a> {
         Self { form, now_ms }
     }
 
-    /// The view of a packed hash.
+    /// Creates a view of a packed hash.
     pub(super) fn of_packed(bytes: &'a [u8]) -> Self {
         Self { form: Form::Packed(bytes), now_ms: 0 }
     }
 
-    /// Whether fields lie in a table, which finds them by rank at once.
+    /// Returns true if the fields are in a hash table, which supports fast access by rank.
     pub fn is_large(&self) -> bool {
         matches!(self.form, Form::Object(_))
     }
 
-    /// Number of fields, those included whose time is over and that are still to be removed.
+    /// Returns the number of fields, including expired ones that have not been removed yet.
     pub fn len(&self) -> usize {
         match self.form {
             Form::Packed(bytes) => packed::count(bytes) / 2,
@@ -48,12 +49,12 @@ impl<'a> HashView<'a> {
         }
     }
 
-    /// Whether there are no fields at all.
+    /// Returns true if the hash has no fields, not even expired ones.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// A field.
+    /// Returns the field called `name`. For a packed hash, the `name` of the result is empty.
     #[inline]
     pub fn field(&self, name: &[u8]) -> Option<Field<'a>> {
         match self.form {
@@ -62,13 +63,13 @@ impl<'a> HashView<'a> {
         }
     }
 
-    /// The value of a field.
+    /// Returns the value of the field called `name`.
     #[inline]
     pub fn value(&self, name: &[u8]) -> Option<&'a [u8]> {
         self.field(name).map(|field| field.value)
     }
 
-    /// Whether `len` may count fields whose time is over.
+    /// Returns true if `len` may include expired fields.
     #[inline]
     pub fn may_have_expired(&self) -> bool {
         match self.form {
@@ -77,7 +78,7 @@ impl<'a> HashView<'a> {
         }
     }
 
-    /// All fields; in the order in which they came if the hash is small.
+    /// Iterates over all fields. A packed hash yields them in insertion order.
     #[inline]
     pub fn fields(&self) -> Fields<'a> {
         match self.form {
@@ -88,7 +89,8 @@ impl<'a> HashView<'a> {
         }
     }
 
-    /// The field at `rank`, `rank < len()`, of some order; `None` if its time is over.
+    /// Returns the field at `rank` in an unspecified order, or `None` if it has expired. Requires
+    /// `rank < len()`.
     pub fn nth(&self, rank: usize) -> Option<Field<'a>> {
         match self.form {
             Form::Packed(bytes) => pairs(bytes).nth(rank),
@@ -96,8 +98,8 @@ impl<'a> HashView<'a> {
         }
     }
 
-    /// One step of HSCAN: visits about `count` fields from `cursor` on, or all of them if the hash is small, and
-    /// returns the next cursor, 0 at the end.
+    /// Runs one HSCAN step: visits about `count` fields starting at `cursor`, or all fields if the hash is
+    /// small. Returns the next cursor, or 0 when the scan is complete.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Field<'a>)) -> u64 {
         match self.form {
             Form::Object(hash) if !hash.says_listpack() => hash.scan(cursor, count, |field| {
@@ -116,7 +118,7 @@ impl<'a> HashView<'a> {
 /// Iterator over the fields of a hash.
 pub enum Fields<'a> {
     Packed(Pairs<'a>),
-    /// `all`: no field's time is over.
+    /// `all` is true if no field has expired, so the expiry check can be skipped.
     Object {
         records: Records<'a, super::FieldRecord>,
         now_ms: i64,

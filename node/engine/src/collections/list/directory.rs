@@ -1,53 +1,54 @@
-//! The order of a list's nodes, in chunks with the sums of what is in them.
+//! The ordered index of a list's nodes. Nodes are grouped into chunks, and each chunk caches its element
+//! count.
 //!
-//! A list of ten million elements has some ten thousand nodes, in a few hundred chunks. Whoever looks for an element
-//! adds up chunks from the nearer end, then the nodes of one chunk; nothing that is done here moves more than one
-//! chunk's nodes and the row of chunks.
+//! A list of ten million elements has tens of thousands of nodes in a few hundred chunks. A lookup by index
+//! sums the chunk counts from the nearer end, then the node counts within one chunk. No operation shifts more
+//! than the nodes of one chunk and the array of chunks.
 
 use std::collections::VecDeque;
 
 use super::node::Node;
 use crate::memory::SlabAllocator;
 
-/// Nodes of a chunk.
+/// Maximum number of nodes in a chunk.
 const CHUNK_NODES_MAX: usize = 128;
 
 struct Chunk {
     nodes: VecDeque<Node>,
-    /// Elements in the nodes.
+    /// Total number of elements in `nodes`.
     elements: usize,
 }
 
-/// Where a node is. Insertions and removals make other positions invalid, unless they say otherwise.
+/// The position of a node. Insertions and removals invalidate positions unless their documentation states
+/// otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     chunk: usize,
     node: usize,
 }
 
-/// Nodes in order. Its owner frees them.
+/// The nodes of a list, in order. The owner of the directory must free the nodes.
 #[derive(Default)]
 pub struct Directory {
-    /// None of them is empty.
+    /// Invariant: no chunk is empty.
     chunks: VecDeque<Chunk>,
     nodes: usize,
     elements: usize,
 }
 
 impl Directory {
-    /// Number of nodes.
     #[inline]
     pub fn node_count(&self) -> usize {
         self.nodes
     }
 
-    /// Number of elements in all nodes.
+    /// Returns the total number of elements in all nodes.
     #[inline]
     pub fn element_count(&self) -> usize {
         self.elements
     }
 
-    /// Bytes of the directory and of its nodes.
+    /// Returns the memory usage of the directory and its nodes in bytes.
     pub fn memory_bytes(&self) -> usize {
         let chunk = |chunk: &Chunk| {
             chunk.nodes.capacity() * size_of::<Node>()
@@ -56,20 +57,20 @@ impl Directory {
         self.chunks.capacity() * size_of::<Chunk>() + self.chunks.iter().map(chunk).sum::<usize>()
     }
 
-    /// The first node.
+    /// Returns the position of the first node.
     #[inline]
     pub fn front(&self) -> Option<Position> {
         (self.nodes > 0).then_some(Position { chunk: 0, node: 0 })
     }
 
-    /// The last node.
+    /// Returns the position of the last node.
     #[inline]
     pub fn back(&self) -> Option<Position> {
         let chunk = self.chunks.len().checked_sub(1)?;
         Some(Position { chunk, node: self.chunks[chunk].nodes.len() - 1 })
     }
 
-    /// The node behind.
+    /// Returns the position of the next node.
     #[inline]
     pub fn after(&self, Position { chunk, node }: Position) -> Option<Position> {
         if node + 1 < self.chunks[chunk].nodes.len() {
@@ -78,7 +79,7 @@ impl Directory {
         (chunk + 1 < self.chunks.len()).then_some(Position { chunk: chunk + 1, node: 0 })
     }
 
-    /// What stands where a node was taken out, if that was not the last one.
+    /// Given the position of a removed node, returns the position of the node that followed it, if any.
     pub fn at_or_after(&self, Position { chunk, node }: Position) -> Option<Position> {
         let here = self.chunks.get(chunk)?;
         if node < here.nodes.len() {
@@ -87,7 +88,7 @@ impl Directory {
         (chunk + 1 < self.chunks.len()).then_some(Position { chunk: chunk + 1, node: 0 })
     }
 
-    /// The node in front.
+    /// Returns the position of the previous node.
     #[inline]
     pub fn before(&self, Position { chunk, node }: Position) -> Option<Position> {
         if let Some(node) = node.checked_sub(1) {
@@ -97,13 +98,13 @@ impl Directory {
         Some(Position { chunk, node: self.chunks[chunk].nodes.len() - 1 })
     }
 
-    /// A node.
+    /// Returns the node at `at`.
     #[inline]
     pub fn node(&self, at: Position) -> &Node {
         &self.chunks[at.chunk].nodes[at.node]
     }
 
-    /// A node, to be changed by `change`; elements that it gains or loses are counted.
+    /// Applies `change` to the node at `at` and updates the cached element counts.
     #[inline]
     pub fn change<T>(&mut self, at: Position, change: impl FnOnce(&mut Node) -> T) -> T {
         let chunk = &mut self.chunks[at.chunk];
@@ -116,7 +117,8 @@ impl Directory {
         answer
     }
 
-    /// The node that has element `index`, and the element's index in it; `index` is below `element_count()`.
+    /// Returns the position of the node that holds element `index`, and the element's index within that node.
+    /// Requires `index < element_count()`.
     #[inline]
     pub fn find(&self, index: usize) -> (Position, usize) {
         if index < self.elements / 2 { self.find_from_front(index) } else { self.find_from_back(index) }
@@ -154,7 +156,7 @@ impl Directory {
         (Position { chunk, node }, nodes[node].count() - index)
     }
 
-    /// Put a node in front of all others.
+    /// Inserts a node at the front.
     pub fn push_front(&mut self, node: Node) -> Position {
         if self.chunks.front().is_none_or(|chunk| chunk.nodes.len() >= CHUNK_NODES_MAX) {
             self.chunks.push_front(Chunk { nodes: VecDeque::new(), elements: 0 });
@@ -164,7 +166,7 @@ impl Directory {
         Position { chunk: 0, node: 0 }
     }
 
-    /// Put a node behind all others.
+    /// Appends a node at the back.
     pub fn push_back(&mut self, node: Node) -> Position {
         if self.chunks.back().is_none_or(|chunk| chunk.nodes.len() >= CHUNK_NODES_MAX) {
             self.chunks.push_back(Chunk { nodes: VecDeque::new(), elements: 0 });
@@ -175,12 +177,12 @@ impl Directory {
         Position { chunk, node: self.chunks[chunk].nodes.len() - 1 }
     }
 
-    /// Put a node behind another; returns where it is. `at` and the positions in front of it stay valid.
+    /// Inserts a node after `at` and returns its position. `at` and all earlier positions stay valid.
     pub fn insert_after(&mut self, at: Position, node: Node) -> Position {
         let Position { mut chunk, node: mut index } = at;
         index += 1;
         if self.chunks[chunk].nodes.len() >= CHUNK_NODES_MAX {
-            // What stays are at least the nodes up to `at`.
+            // Split the full chunk. At least the nodes up to and including `at` stay in the first part.
             let stay = index.max(CHUNK_NODES_MAX / 2);
             let behind = self.chunks[chunk].take(stay, CHUNK_NODES_MAX);
             self.chunks.insert(chunk + 1, behind);
@@ -194,7 +196,7 @@ impl Directory {
         Position { chunk, node: index }
     }
 
-    /// Put a node in front of another; returns where it is.
+    /// Inserts a node before `at` and returns its position.
     pub fn insert_before(&mut self, at: Position, node: Node) -> Position {
         match self.before(at) {
             Some(previous) => self.insert_after(previous, node),
@@ -208,7 +210,7 @@ impl Directory {
         self.nodes += 1;
     }
 
-    /// Take a node out. Positions in front of it stay valid.
+    /// Removes and returns a node. Earlier positions stay valid.
     pub fn remove(&mut self, at: Position) -> Option<Node> {
         let chunk = &mut self.chunks[at.chunk];
         let node = chunk.nodes.remove(at.node)?;
@@ -223,7 +225,7 @@ impl Directory {
         Some(node)
     }
 
-    /// Take out the nodes from `from` on that lie before `to`, or all up to the end.
+    /// Removes and returns the nodes in `from..to`, or from `from` to the end if `to` is `None`.
     pub fn take_between(&mut self, from: Position, to: Option<Position>) -> Directory {
         let to = to.unwrap_or(Position { chunk: self.chunks.len(), node: 0 });
         let mut taken = Directory::default();
@@ -239,7 +241,7 @@ impl Directory {
                 taken.chunks.push_back(last.take(0, to.node));
             }
         }
-        // The chunks at both edges may have nothing left, or have given nothing.
+        // Drop empty boundary chunks, both here and in `taken`.
         for edge in [from.chunk + 1, from.chunk] {
             if self.chunks.get(edge).is_some_and(|chunk| chunk.nodes.is_empty()) {
                 self.chunks.remove(edge);
@@ -253,7 +255,8 @@ impl Directory {
         taken
     }
 
-    /// Free nodes from the end until `budget` elements are gone; true when none is left.
+    /// Frees nodes from the back until at least `budget` elements are freed. Returns true when no node is
+    /// left.
     pub fn free_step(&mut self, slabs: &mut SlabAllocator, budget: usize) -> bool {
         let mut freed = 0;
         while freed < budget {

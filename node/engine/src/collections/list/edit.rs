@@ -1,4 +1,4 @@
-//! Changes in the middle of a list, cutting and joining nodes as Redis's quicklist does.
+//! Insertion and replacement in the middle of a list. Nodes are split and merged as in Redis's quicklist.
 
 use super::directory::Position;
 use super::element::Encoded;
@@ -7,9 +7,9 @@ use super::{End, List};
 use crate::memory::SlabAllocator;
 
 impl List {
-    /// Insert an element beside the one at `index`, on its left or right side.
+    /// Inserts an element to the left or right of the element at `index`.
     ///
-    /// To be announced before: [`prepare_to_grow`](Self::prepare_to_grow).
+    /// Call [`prepare_to_grow`](Self::prepare_to_grow) first.
     pub fn insert(&mut self, slabs: &mut SlabAllocator, index: usize, side: End, value: &[u8]) {
         let (at, index) = self.nodes.find(index);
         self.insert_beside(slabs, at, index, side, value);
@@ -42,7 +42,7 @@ impl List {
                 return self.nodes.change(neighbour, |node| node.insert(slabs, place, &element));
             }
         }
-        // A plain node has one element only, so there is nothing in it to be split.
+        // A plain node holds a single element, so it never needs to be split.
         if at_edge || node.is_plain() {
             let new = self.node_with(slabs, value, &element);
             if to_the_right {
@@ -60,7 +60,8 @@ impl List {
         }
     }
 
-    /// Split a full node at element `index`, which becomes the element, and join what fits together.
+    /// Splits a full node at `index`, inserts `element` at the split point, and merges adjacent nodes that
+    /// fit together.
     fn split_and_insert(
         &mut self,
         slabs: &mut SlabAllocator,
@@ -84,9 +85,9 @@ impl List {
         }
     }
 
-    /// Put an element into the place of the one at `index`, which is below `len()`.
+    /// Replaces the element at `index`. Requires `index < len()`.
     ///
-    /// To be announced before: [`prepare_to_grow`](Self::prepare_to_grow).
+    /// Call [`prepare_to_grow`](Self::prepare_to_grow) first.
     pub fn replace(&mut self, slabs: &mut SlabAllocator, index: usize, value: &[u8]) {
         let (at, index) = self.nodes.find(index);
         let element = Encoded::new(value);
@@ -137,8 +138,8 @@ impl List {
         }
     }
 
-    /// Join the nodes around one, as far as two together are no larger than one may be: first the two in front of it
-    /// and the two behind it, then itself with what is beside it.
+    /// Merges the nodes around `center` wherever the result stays within the node size limit: first the two
+    /// preceding nodes, then the two following nodes, then `center` with each neighbour.
     fn join_around(&mut self, slabs: &mut SlabAllocator, center: Position) {
         let mut center = center;
         if let Some(previous) = self.nodes.before(center)
@@ -158,7 +159,8 @@ impl List {
         self.join(slabs, center);
     }
 
-    /// Join a node with the one behind it; returns where the result is, or `None` if they stay apart.
+    /// Merges the node at `at` with the next node. Returns the position of the merged node, or `None` if they
+    /// cannot be merged.
     fn join(&mut self, slabs: &mut SlabAllocator, at: Position) -> Option<Position> {
         let next = self.nodes.after(at)?;
         let (one, other) = (self.nodes.node(at), self.nodes.node(next));

@@ -1,32 +1,33 @@
-//! Elements of a list as they lie in its nodes and in its packed form.
+//! The encoding of list elements, in nodes and in packed lists.
 //!
-//! An element is a head that says how long it is, its bytes, and a tail that says the same for walking backwards.
-//! Text of up to 127 bytes takes two bytes more than itself; what is a canonical integer of two digits or more is
-//! stored as one. A value has exactly one form, so values are equal when their forms are.
+//! An element consists of a head that encodes its length, the value bytes, and a tail that encodes the length
+//! again for backward traversal. A string of up to 127 bytes has two bytes of overhead. A canonical decimal
+//! integer of two or more characters is stored in binary. Each value has exactly one encoding, so values can
+//! be compared by their encoded bytes.
 
 use crate::resp::parse_i64;
 
-/// Longest text of a 64-bit integer.
+/// Maximum length of a 64-bit integer in decimal.
 const INTEGER_TEXT_BYTES_MAX: usize = 20;
 
-/// Heads up to this are the length of a text.
+/// A head byte up to this value is itself the length of a string.
 const SHORT_TEXT_MAX: usize = 0x7f;
-/// With six more bits, and the next byte: the length of a text below 16 KiB.
+/// Tag of a string below 16 KiB. The low six bits and the next byte hold the length.
 const MEDIUM_TEXT: u8 = 0x80;
 const MEDIUM_TEXT_MAX: usize = (1 << 14) - 1;
-/// With the number of bytes that follow, one to eight: an integer, little-endian.
+/// Tag of an integer. The head byte is this tag plus the number of little-endian bytes that follow (1 to 8).
 const INTEGER: u8 = 0xc0;
-/// Four bytes of length follow.
+/// Tag of a long string. A 4-byte length follows.
 const LONG_TEXT: u8 = 0xf0;
 
-/// A tail of one byte is the size, less one, of all that is in front of it; below that are seven bits of a tail of two
-/// bytes, or all bits set for one of five.
+/// The tail encodes the size of head and body, minus one. Its last byte selects the format: below 0x80 it is
+/// the entire tail, 0xff marks a 5-byte tail, and any other value holds the high seven bits of a 2-byte tail.
 const TAIL_TWO_BYTES: u8 = 0x80;
 const TAIL_FIVE_BYTES: u8 = 0xff;
 const TAIL_ONE_BYTE_MAX: usize = 0x7f;
 const TAIL_TWO_BYTES_MAX: usize = 0x7eff;
 
-/// An element's value.
+/// The decoded value of an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Element<'a> {
     Bytes(&'a [u8]),
@@ -34,7 +35,7 @@ pub enum Element<'a> {
 }
 
 impl Element<'_> {
-    /// Hand the value's bytes to `take`.
+    /// Calls `take` with the value as a byte string. An integer is formatted in decimal.
     #[inline]
     pub fn with_bytes<T>(self, take: impl FnOnce(&[u8]) -> T) -> T {
         match self {
@@ -43,23 +44,23 @@ impl Element<'_> {
         }
     }
 
-    /// A copy of the value's bytes.
+    /// Returns the value as an owned byte string.
     pub fn to_vec(self) -> Vec<u8> {
         self.with_bytes(<[u8]>::to_vec)
     }
 
-    /// Length of the value in bytes.
+    /// Returns the length of the value in bytes.
     pub fn len(self) -> usize {
         self.with_bytes(<[u8]>::len)
     }
 
-    /// Whether the value is the empty string.
+    /// Returns true if the value is the empty string.
     pub fn is_empty(self) -> bool {
         self.len() == 0
     }
 }
 
-/// A value in the form in which it is stored: three pieces, to be written one behind the other.
+/// An encoded value, as three pieces to be written consecutively: head, body and tail.
 #[derive(Clone, Copy, Debug)]
 pub struct Encoded<'a> {
     head: [u8; 9],
@@ -71,7 +72,7 @@ pub struct Encoded<'a> {
 }
 
 impl<'a> Encoded<'a> {
-    /// Encode a value of less than 4 GiB.
+    /// Encodes a value, which must be shorter than 4 GiB.
     #[inline]
     pub fn new(value: &'a [u8]) -> Self {
         let mut encoded =
@@ -89,7 +90,7 @@ impl<'a> Encoded<'a> {
         encoded
     }
 
-    /// Encode the canonical text of an integer.
+    /// Encodes an integer exactly as `new` would encode its canonical decimal string.
     #[inline]
     pub fn of_integer(integer: i64) -> Encoded<'static> {
         const DIGITS: &[u8; 10] = b"0123456789";
@@ -152,25 +153,26 @@ impl<'a> Encoded<'a> {
         }
     }
 
-    /// Bytes of the whole form.
+    /// Returns the total encoded size in bytes.
     #[inline]
     pub fn size(&self) -> usize {
         usize::from(self.head_bytes) + self.body.len() + usize::from(self.tail_bytes)
     }
 
-    /// The pieces, in order.
+    /// Returns the head, the body and the tail.
     #[inline]
     pub fn pieces(&self) -> [&[u8]; 3] {
         [&self.head[..usize::from(self.head_bytes)], self.body, &self.tail[..usize::from(self.tail_bytes)]]
     }
 
-    /// Bytes that the value would take in a listpack, by which Redis's limits are measured.
+    /// Returns the size that the value would have in a Redis listpack. Redis's size limits are measured in
+    /// this unit.
     #[inline]
     pub fn listpack_bytes(&self) -> usize {
         self.listpack_bytes as usize
     }
 
-    /// Whether an element, given as `Located::raw`, has this value.
+    /// Returns true if the encoded element `raw` (see `Located::raw`) has this value.
     #[inline]
     pub fn is(&self, raw: &[u8]) -> bool {
         let [head, body, _] = self.pieces();
@@ -178,7 +180,7 @@ impl<'a> Encoded<'a> {
     }
 }
 
-/// An element and all bytes of its form.
+/// A decoded element together with its encoded bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Located<'a> {
     pub element: Element<'a>,
@@ -196,7 +198,7 @@ impl Located<'_> {
     }
 }
 
-/// Bytes of the head and of the value behind it.
+/// Returns the sizes of the first element's head and body in bytes.
 #[inline]
 fn head_and_body(bytes: &[u8]) -> (usize, usize) {
     match bytes[0] {
@@ -218,14 +220,14 @@ fn tail_bytes(before: usize) -> usize {
     }
 }
 
-/// Bytes of the form of the first element.
+/// Returns the encoded size of the first element.
 #[inline]
 pub fn first_size(bytes: &[u8]) -> usize {
     let (head, body) = head_and_body(bytes);
     head + body + tail_bytes(head + body)
 }
 
-/// Bytes of the form of the last element.
+/// Returns the encoded size of the last element.
 #[inline]
 pub fn last_size(bytes: &[u8]) -> usize {
     let end = bytes.len();
@@ -239,7 +241,7 @@ pub fn last_size(bytes: &[u8]) -> usize {
     }
 }
 
-/// The first element of a sequence that is not empty.
+/// Decodes the first element of a non-empty sequence.
 #[inline]
 pub fn first(bytes: &[u8]) -> Located<'_> {
     let (head, body) = head_and_body(bytes);
@@ -250,14 +252,14 @@ pub fn first(bytes: &[u8]) -> Located<'_> {
     Located { element, raw }
 }
 
-/// The last element of a sequence that is not empty.
+/// Decodes the last element of a non-empty sequence.
 #[inline]
 pub fn last(bytes: &[u8]) -> Located<'_> {
     first(&bytes[bytes.len() - last_size(bytes)..])
 }
 
-/// Place of element `index` of the `count` in a sequence, in bytes from its start, searched from the nearer end;
-/// `index == count` is the place behind the last.
+/// Returns the byte offset of element `index` in a sequence of `count` elements, scanning from the nearer
+/// end. For `index == count`, returns the end offset.
 #[inline]
 pub fn place_of(bytes: &[u8], count: usize, index: usize) -> usize {
     if index <= count / 2 {
@@ -275,7 +277,7 @@ pub fn place_of(bytes: &[u8], count: usize, index: usize) -> usize {
     }
 }
 
-/// Bytes that the elements would take in a listpack.
+/// Returns the size that the elements would have in a Redis listpack.
 pub fn listpack_bytes(mut bytes: &[u8]) -> usize {
     let mut sum = 0;
     while !bytes.is_empty() {
@@ -294,7 +296,7 @@ fn read_integer(bytes: &[u8]) -> i64 {
     i64::from_le_bytes(value) << unused_bits >> unused_bits
 }
 
-/// How many bytes hold an integer with its sign.
+/// Returns the minimum number of bytes that hold `value` in two's complement.
 #[inline]
 fn significant_bytes(value: i64) -> usize {
     let sign_bits = if value < 0 { value.leading_ones() } else { value.leading_zeros() };
@@ -322,7 +324,7 @@ fn listpack_text_bytes(length: usize) -> u32 {
     with_backlen(header + length)
 }
 
-/// A listpack entry's bytes with the length at its end.
+/// Returns the size of a listpack entry including its trailing `backlen` field.
 #[inline]
 fn with_backlen(bytes: usize) -> u32 {
     let backlen = match bytes {

@@ -1,4 +1,4 @@
-//! Walking over a list's elements.
+//! Iteration over the elements of a list.
 
 use super::End;
 use super::directory::{Directory, Position};
@@ -7,21 +7,22 @@ use super::element::{Element, first, last};
 /// Iterator over a list's elements towards one of its ends.
 #[derive(Clone)]
 pub struct Iter<'a> {
-    /// What is left of the current node.
+    /// The unvisited bytes of the current node.
     rest: &'a [u8],
     towards: End,
-    /// The nodes that follow: from this position on, if any.
+    /// The directory and the position of the next node, if there is one.
     nodes: Option<(&'a Directory, Position)>,
 }
 
-/// The elements of a sequence from the one at `place` on; to the left, those that end there.
+/// Iterates over an encoded sequence from byte offset `place`. Towards the right it starts with the element
+/// that begins at `place`, towards the left with the element that ends there.
 pub fn elements(bytes: &[u8], place: usize, towards: End) -> Iter<'_> {
     let rest = if towards == End::Right { &bytes[place..] } else { &bytes[..place] };
     Iter { rest, towards, nodes: None }
 }
 
 impl<'a> Iter<'a> {
-    /// Elements of a list from `index` on, itself included.
+    /// Creates an iterator over a list that starts with element `index`.
     pub(super) fn of_list(nodes: &'a Directory, index: usize, towards: End) -> Self {
         if index >= nodes.element_count() {
             return Self { rest: &[], towards, nodes: None };
@@ -33,7 +34,7 @@ impl<'a> Iter<'a> {
         Self { nodes: next.map(|next| (nodes, next)), ..elements(node.elements(), place, towards) }
     }
 
-    /// Go on with the next node.
+    /// Advances to the next node. Returns false if there is none.
     #[cold]
     fn enter_next(&mut self) -> bool {
         let Some((nodes, at)) = self.nodes else { return false };

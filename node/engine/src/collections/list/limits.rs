@@ -1,16 +1,17 @@
-//! `list-max-listpack-size`: how large a node of a list may become.
+//! The size limit of list nodes (`list-max-listpack-size`).
 
-/// Nodes whose elements are limited in number have no more bytes than this, or one element.
+/// The byte limit of a node when the setting limits the element count. Only a single-element node may exceed
+/// it.
 const COUNTED_NODE_BYTES_MAX: usize = 8192;
 
-/// What a listpack has beside its entries.
+/// The size of a listpack's header and terminator.
 pub const LISTPACK_OVERHEAD_BYTES: usize = 7;
 
-/// What Redis takes an entry to need, at most, beside its value.
+/// Redis's upper estimate of the overhead of one listpack entry.
 const ENTRY_OVERHEAD_BYTES: usize = 8;
 
-/// The limit of a node, as `list-max-listpack-size` says it: a positive number of elements, or -1 to -5 for 4 to
-/// 64 KiB.
+/// The node size limit, encoded as in `list-max-listpack-size`: a positive element count, or -1 to -5 for 4
+/// to 64 KiB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fill(i32);
 
@@ -18,24 +19,24 @@ impl Fill {
     /// The default, 8 KiB.
     pub const DEFAULT: Fill = Fill(-2);
 
-    /// The limit that the setting's value stands for.
+    /// Creates the limit from the value of the setting.
     pub fn new(setting: i64) -> Self {
         Self(setting.clamp(-5, i64::from(i16::MAX)) as i32)
     }
 
-    /// Bytes of a node, if those are limited.
+    /// Returns the maximum node size in bytes, if the limit is a size.
     #[inline]
     fn bytes_max(self) -> Option<usize> {
         (self.0 < 0).then(|| 2048 << self.0.unsigned_abs())
     }
 
-    /// Elements of a node, if those are limited.
+    /// Returns the maximum number of elements in a node. Only meaningful if the limit is a count.
     #[inline]
     fn count_max(self) -> usize {
         self.0.max(1) as usize
     }
 
-    /// Whether a listpack of this size is too large.
+    /// Returns true if a listpack with this size and element count exceeds the limit.
     #[inline]
     pub fn is_exceeded(self, listpack_bytes: usize, count: usize) -> bool {
         match self.bytes_max() {
@@ -44,19 +45,20 @@ impl Fill {
         }
     }
 
-    /// Whether an element of this length is to have a node of its own.
+    /// Returns true if an element of this length needs a node of its own (a plain node).
     #[inline]
     pub fn is_large(self, length: usize) -> bool {
         length > self.bytes_max().unwrap_or(COUNTED_NODE_BYTES_MAX)
     }
 
-    /// Whether a node may take an element of this length in; Redis's estimate, which is on the safe side.
+    /// Returns true if a node can take another element of this length, by Redis's conservative estimate.
     #[inline]
     pub fn admits(self, listpack_bytes: usize, count: usize, length: usize) -> bool {
         !self.is_large(length) && !self.is_exceeded(listpack_bytes + length + ENTRY_OVERHEAD_BYTES, count + 1)
     }
 
-    /// Whether a list that is one node of this size, and has become smaller, is a small one again.
+    /// Returns true if a single-node list has shrunk to half the limit, so that it converts back to
+    /// `listpack`.
     #[inline]
     pub fn is_small(self, listpack_bytes: usize, count: usize) -> bool {
         match self.bytes_max() {

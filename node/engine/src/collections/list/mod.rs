@@ -1,8 +1,9 @@
-//! Lists: elements in packed nodes of some kilobytes, in a directory that finds the n-th.
+//! The list data type. Elements are packed into nodes of a few kilobytes, and a directory finds the node for
+//! an index.
 //!
-//! A list of up to [`PACKED_BYTES_MAX`](super::PACKED_BYTES_MAX) lies in its key's entry instead: see [`packed`]. Nodes
-//! are cut where Redis's quicklist would cut them, since whether a list says "listpack" or "quicklist" follows from
-//! its nodes.
+//! A list of up to [`PACKED_BYTES_MAX`](super::PACKED_BYTES_MAX) bytes is stored inline in its keyspace entry
+//! instead; see [`packed`]. Nodes are split exactly where Redis's quicklist would split them, because the
+//! node layout determines whether OBJECT ENCODING reports `listpack` or `quicklist`.
 
 mod directory;
 mod edit;
@@ -22,7 +23,7 @@ use node::Node;
 
 use crate::memory::SlabAllocator;
 
-/// Nodes that are looked at in a row when some are to be moved.
+/// Number of nodes that one `relocate` step examines.
 const NODES_PER_STEP: usize = 32;
 
 /// One end of a list.
@@ -33,7 +34,7 @@ pub enum End {
 }
 
 impl End {
-    /// The other one.
+    /// Returns the other end.
     pub fn opposite(self) -> Self {
         match self {
             Self::Left => Self::Right,
@@ -42,27 +43,28 @@ impl End {
     }
 }
 
-/// A node of a list, to be read.
+/// A read-only view of a list node.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeView<'a> {
-    /// See [`elements`].
+    /// The encoded elements; see [`elements`].
     pub elements: &'a [u8],
-    /// How many these are.
+    /// Number of elements.
     pub count: usize,
-    /// Whether the node is for one large element alone.
+    /// Whether this is a plain node, which holds a single large element.
     pub plain: bool,
 }
 
-/// A list that does not lie in its key's entry. Dropping it leaks its nodes: see [`List::free_step`].
+/// A list that is stored outside its keyspace entry. Dropping it leaks the nodes; free them with
+/// [`List::free_step`].
 pub struct List {
     nodes: Directory,
     fill: Fill,
-    /// False: one node only, whatever its size.
+    /// Whether the encoding is `quicklist`. If false, the list has at most one node, regardless of its size.
     quicklist: bool,
 }
 
 impl List {
-    /// A list of `count` elements, as they lie in `elements`; it says "listpack".
+    /// Creates a `listpack`-encoded list from `count` encoded elements.
     pub fn of(slabs: &mut SlabAllocator, elements: &[u8], count: usize) -> Self {
         let mut list = Self { nodes: Directory::default(), fill: Fill::DEFAULT, quicklist: false };
         if count > 0 {
@@ -71,13 +73,13 @@ impl List {
         list
     }
 
-    /// A list without elements that says "quicklist", to be given nodes.
+    /// Creates an empty `quicklist`-encoded list, to be filled with `append_node`.
     pub fn quicklist(fill: Fill) -> Self {
         Self { nodes: Directory::default(), fill, quicklist: true }
     }
 
-    /// Add a node of `count` elements, as they lie in `elements`, behind all others of a quicklist. `alone` is the length
-    /// of the only element of a node that takes no other one in.
+    /// Appends a node of `count` encoded elements to a quicklist. For a plain node, `alone` is the length of
+    /// its only element.
     pub fn append_node(
         &mut self,
         slabs: &mut SlabAllocator,
@@ -92,33 +94,31 @@ impl List {
         self.nodes.push_back(node);
     }
 
-    /// Number of elements.
     #[inline]
     pub fn len(&self) -> usize {
         self.nodes.element_count()
     }
 
-    /// Whether there are no elements.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether it says "quicklist"; otherwise "listpack".
+    /// Returns true if OBJECT ENCODING reports `quicklist`, false for `listpack`.
     pub fn is_quicklist(&self) -> bool {
         self.quicklist
     }
 
-    /// Bytes of memory it takes.
+    /// Returns the memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.nodes.memory_bytes()
     }
 
-    /// Number of nodes.
     pub fn node_count(&self) -> usize {
         self.nodes.node_count()
     }
 
-    /// The nodes from the one on that begins with element `index`; `index` may be that behind the last element.
+    /// Iterates over the nodes, starting with the node whose first element is `index`. `index` may equal
+    /// `len()`.
     pub fn nodes_from(&self, index: usize) -> impl Iterator<Item = NodeView<'_>> {
         let first = (index < self.len()).then(|| self.nodes.find(index).0);
         let positions = std::iter::successors(first, |at| self.nodes.after(*at));
@@ -129,14 +129,14 @@ impl List {
         })
     }
 
-    /// The elements in one stretch with their number, while it says "listpack".
+    /// Returns the contiguous encoded elements and their count, if the encoding is `listpack`.
     pub fn listpack_elements(&self) -> Option<(&[u8], usize)> {
         let node = self.nodes.node(self.nodes.front()?);
         (!self.quicklist).then_some((node.elements(), node.count()))
     }
 
-    /// Get ready to take in `count` elements of `bytes` in all: what would be too much for one node now becomes a
-    /// quicklist, with `fill` as the limit of its nodes.
+    /// Prepares for inserting `count` elements with a total size of `bytes`. If the result would not fit in
+    /// one node, converts the list to a quicklist with `fill` as its node limit.
     pub fn prepare_to_grow(&mut self, fill: Fill, bytes: usize, count: usize) {
         if self.quicklist {
             return;
@@ -150,13 +150,13 @@ impl List {
         }
     }
 
-    /// Whether all elements are in one node, without which the list is not a small one.
+    /// Returns true if all elements are in a single node, which the `listpack` encoding requires.
     #[inline]
     pub fn is_one_node(&self) -> bool {
         self.nodes.node_count() == 1
     }
 
-    /// Say "listpack" again if so little is left that it fits half a node twice over.
+    /// Converts the list back to `listpack` if it has shrunk to a single node of at most half the limit.
     pub fn settle_after_shrinking(&mut self, fill: Fill) {
         if !self.quicklist || !self.is_one_node() {
             return;
@@ -167,7 +167,7 @@ impl List {
         }
     }
 
-    /// Add an element at an end.
+    /// Pushes an element at `end`.
     #[inline]
     pub fn push(&mut self, slabs: &mut SlabAllocator, end: End, value: &[u8]) {
         let element = Encoded::new(value);
@@ -177,7 +177,7 @@ impl List {
                 let place = if end == End::Left { 0 } else { node.elements().len() };
                 return self.nodes.change(at, |node| node.insert(slabs, place, &element));
             }
-            // What was pushed to so far is full.
+            // The end node is full, so release its spare capacity.
             self.nodes.change(at, |node| node.shrink_to_fit(slabs));
         }
         let node = self.node_with(slabs, value, &element);
@@ -187,19 +187,19 @@ impl List {
         };
     }
 
-    /// The element at `index`.
+    /// Returns the element at `index`.
     #[inline]
     pub fn get(&self, index: usize) -> Option<Element<'_>> {
         self.iter(index, End::Right).next()
     }
 
-    /// The elements from `index` on, towards an end.
+    /// Iterates from element `index` towards one end.
     #[inline]
     pub fn iter(&self, index: usize, towards: End) -> Iter<'_> {
         Iter::of_list(&self.nodes, index, towards)
     }
 
-    /// A copy that shares nothing with it.
+    /// Returns a deep copy.
     pub fn duplicate(&self, slabs: &mut SlabAllocator) -> Self {
         let mut copy = Self { nodes: Directory::default(), ..*self };
         let mut next = self.nodes.front();
@@ -210,8 +210,8 @@ impl List {
         copy
     }
 
-    /// Move the next nodes, from the one with element `index` on, out of slabs that are being emptied. Returns the first
-    /// element of the next node, or `None` behind the last.
+    /// Moves a batch of nodes out of slabs that are being evacuated, starting with the node that holds
+    /// element `index`. Returns the index of the next node's first element, or `None` after the last node.
     pub fn relocate(&mut self, slabs: &mut SlabAllocator, index: usize) -> Option<usize> {
         if index >= self.len() {
             return None;
@@ -228,7 +228,7 @@ impl List {
         Some(next)
     }
 
-    /// Free about `budget` elements from the end; true when none is left.
+    /// Frees about `budget` elements from the back. Returns true when all elements are freed.
     pub fn free_step(&mut self, slabs: &mut SlabAllocator, budget: usize) -> bool {
         self.nodes.free_step(slabs, budget)
     }
@@ -241,7 +241,7 @@ impl List {
         }
     }
 
-    /// Whether a node may take an element of this length in.
+    /// Returns true if `node` can take another element of this length.
     #[inline]
     fn admits(&self, node: &Node, length: usize) -> bool {
         !self.quicklist || (!node.is_plain() && self.fill.admits(node.listpack_bytes(), node.count(), length))

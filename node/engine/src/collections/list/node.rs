@@ -1,4 +1,4 @@
-//! Nodes: stretches of a list's elements, each in a block of memory with room at both ends.
+//! List nodes. A node stores consecutive elements in one memory block, with spare capacity at both ends.
 
 use std::ptr::NonNull;
 
@@ -6,39 +6,41 @@ use super::element::{Encoded, first, first_size, listpack_bytes, place_of};
 use super::limits::LISTPACK_OVERHEAD_BYTES;
 use crate::memory::SlabAllocator;
 
-/// The smallest block of a node that may grow.
+/// The minimum block size of a node.
 const CAPACITY_MIN: usize = 64;
-/// A node below this doubles its block when it needs a larger one; beyond it grows by a quarter.
+/// A node up to this size doubles when it is reallocated. A larger node grows by a quarter.
 const DOUBLED_BYTES_MAX: usize = 4096;
 
-/// Some elements, at least one except while it is being filled. It owns a block of the allocator that is passed in,
-/// always the same; a node that is dropped without [`Node::free`] leaks it.
+/// A sequence of encoded elements, non-empty except during construction. The node owns a slab block, and
+/// every method must be given the same allocator. Dropping a node without [`Node::free`] leaks the block.
 pub struct Node {
     block: NonNull<u8>,
     capacity: u32,
-    /// The elements lie from `start` to `end` in the block.
+    /// The elements occupy bytes `start..end` of the block.
     start: u32,
     end: u32,
     count: u32,
-    /// What the elements would take in a listpack; with `PLAIN` set, the length of the only one.
+    /// The size that the elements would have in a Redis listpack. If `PLAIN` is set, the length of the only
+    /// element instead.
     listpack: u32,
 }
 
-// SAFETY: the block belongs to the node alone.
+// SAFETY: the node owns its block exclusively, so sending the node leaves no pointer to the block on the old
+// thread.
 unsafe impl Send for Node {}
 
-/// In `Node::listpack`: the node is for one large element alone.
+/// Flag in `Node::listpack` for a plain node, which holds a single large element.
 const PLAIN: u32 = 1 << 31;
 
 impl Node {
-    /// An empty node with room for `bytes`.
+    /// Creates an empty node with a capacity of at least `bytes`.
     pub fn new(slabs: &mut SlabAllocator, bytes: usize) -> Self {
         let capacity = SlabAllocator::usable_bytes(bytes.max(CAPACITY_MIN));
         let block = slabs.allocate(capacity);
         Self { block, capacity: to_u32(capacity), start: 0, end: 0, count: 0, listpack: 0 }
     }
 
-    /// A node with one element; `plain` says that it is to stay alone.
+    /// Creates a node with one element. If `plain` is true, the node accepts no other elements.
     pub fn with(slabs: &mut SlabAllocator, element: &Encoded<'_>, length: usize, plain: bool) -> Self {
         let mut node = Self::new(slabs, element.size());
         node.insert(slabs, 0, element);
@@ -48,7 +50,7 @@ impl Node {
         node
     }
 
-    /// A node with the elements of a sequence.
+    /// Creates a node from `count` encoded elements.
     pub fn of(slabs: &mut SlabAllocator, elements: &[u8], count: usize) -> Self {
         let mut node = Self::new(slabs, elements.len());
         node.splice(slabs, 0, 0, &[elements]);
@@ -57,10 +59,11 @@ impl Node {
         node
     }
 
-    /// The elements.
+    /// Returns the encoded elements.
     #[inline]
     pub fn elements(&self) -> &[u8] {
-        // SAFETY: the block's bytes from `start` to `end` are initialised, and not changed while `self` is borrowed.
+        // SAFETY: bytes `start..end` are inside the node's own block and initialised. They cannot be modified
+        // or freed while `self` is borrowed.
         unsafe {
             std::slice::from_raw_parts(
                 self.block.as_ptr().add(self.start as usize),
@@ -69,19 +72,19 @@ impl Node {
         }
     }
 
-    /// Number of elements.
+    /// Returns the number of elements.
     #[inline]
     pub fn count(&self) -> usize {
         self.count as usize
     }
 
-    /// Whether the node is for one large element alone.
+    /// Returns true for a plain node, which holds a single large element.
     #[inline]
     pub fn is_plain(&self) -> bool {
         self.listpack & PLAIN != 0
     }
 
-    /// Bytes of the listpack that Redis would have for this node.
+    /// Returns the size of the listpack that Redis would use for this node.
     #[inline]
     pub fn listpack_bytes(&self) -> usize {
         if self.is_plain() {
@@ -91,18 +94,19 @@ impl Node {
         }
     }
 
-    /// Bytes of the block.
+    /// Returns the size of the block in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.capacity as usize
     }
 
-    /// Place of an element in `elements()`; `index == count()` is the place behind the last.
+    /// Returns the byte offset of element `index` in `elements()`. For `index == count()`, returns the end
+    /// offset.
     #[inline]
     pub fn place_of(&self, index: usize) -> usize {
         place_of(self.elements(), self.count(), index)
     }
 
-    /// Insert an element at a place where one begins or the last ends.
+    /// Inserts an element at byte offset `place`, which must be an element boundary.
     #[inline]
     pub fn insert(&mut self, slabs: &mut SlabAllocator, place: usize, element: &Encoded<'_>) {
         self.splice(slabs, place, 0, &element.pieces());
@@ -110,7 +114,7 @@ impl Node {
         self.listpack += element.listpack_bytes() as u32;
     }
 
-    /// Put an element into the place of the one at `place`.
+    /// Replaces the element at byte offset `place`.
     pub fn replace(&mut self, slabs: &mut SlabAllocator, place: usize, element: &Encoded<'_>) {
         let old = first(&self.elements()[place..]);
         let (old_size, old_listpack) = (old.raw.len(), old.listpack_bytes());
@@ -120,12 +124,12 @@ impl Node {
         }
     }
 
-    /// Set what a plain node records of its element's length.
+    /// Marks the node as plain and records the length of its element.
     pub fn set_plain_length(&mut self, length: usize) {
         self.listpack = PLAIN | to_u32(length);
     }
 
-    /// Remove `count` elements from element `index` on; returns how many are left.
+    /// Removes `count` elements starting at `index`. Returns the number of remaining elements.
     pub fn remove(&mut self, slabs: &mut SlabAllocator, index: usize, count: usize) -> usize {
         let from = self.place_of(index);
         let to = if count == 1 {
@@ -141,7 +145,8 @@ impl Node {
         self.count()
     }
 
-    /// Remove `limit` elements with a value, after the first `skip` of them; there must be as many.
+    /// Removes `limit` elements equal to `value`, after skipping the first `skip` matches. The node must
+    /// contain that many matches.
     pub fn remove_equal(
         &mut self,
         slabs: &mut SlabAllocator,
@@ -174,7 +179,7 @@ impl Node {
         self.splice(slabs, write, bytes - write, &[]);
     }
 
-    /// How many elements have a value.
+    /// Returns the number of elements equal to `value`.
     pub fn count_equal(&self, value: &Encoded<'_>) -> usize {
         let mut rest = self.elements();
         let mut equal = 0;
@@ -186,7 +191,7 @@ impl Node {
         equal
     }
 
-    /// Cut the elements from `index` on off into a node of their own.
+    /// Moves the elements from `index` onwards into a new node and returns it.
     pub fn split_off(&mut self, slabs: &mut SlabAllocator, index: usize) -> Node {
         let place = self.place_of(index);
         let moved = &self.elements()[place..];
@@ -198,7 +203,7 @@ impl Node {
         other
     }
 
-    /// Add the elements of another node behind the own ones.
+    /// Appends the elements of `other` and frees it.
     pub fn append(&mut self, slabs: &mut SlabAllocator, other: Node) {
         self.splice(slabs, self.elements().len(), 0, &[other.elements()]);
         self.count += other.count;
@@ -206,7 +211,7 @@ impl Node {
         other.free(slabs);
     }
 
-    /// Give up what room there is for more elements.
+    /// Releases spare capacity.
     pub fn shrink_to_fit(&mut self, slabs: &mut SlabAllocator) {
         let bytes = self.elements().len();
         if SlabAllocator::usable_bytes(bytes.max(CAPACITY_MIN)) < self.capacity as usize {
@@ -214,30 +219,33 @@ impl Node {
         }
     }
 
-    /// A copy in a block of its own.
+    /// Returns a copy in a newly allocated block.
     pub fn duplicate(&self, slabs: &mut SlabAllocator) -> Node {
         let mut copy = Self::new(slabs, self.elements().len());
         copy.splice(slabs, 0, 0, &[self.elements()]);
         Self { count: self.count, listpack: self.listpack, ..copy }
     }
 
-    /// Have the block elsewhere, if its slab is being emptied.
+    /// Moves the block if its slab is being evacuated.
     pub fn move_out(&mut self, slabs: &mut SlabAllocator) {
         let mut moved = self.block;
-        // SAFETY: the block is alive, and belongs to the node alone.
+        // SAFETY: the block is a live allocation of `slabs`, and `self.block` is the only pointer to it. That
+        // pointer is updated below.
         unsafe { slabs.relocate(self.block, |block| moved = block) };
         self.block = moved;
     }
 
-    /// Free the block.
+    /// Frees the block.
     pub fn free(self, slabs: &mut SlabAllocator) {
-        // SAFETY: the block was allocated with a size that leads to this capacity, and `self` ends here.
+        // SAFETY: the block was allocated from `slabs` with size `capacity`. `self` is consumed, so the block
+        // is not used or freed again.
         unsafe { slabs.free(self.block, self.capacity as usize) };
     }
 
     #[inline]
     fn elements_mut(&mut self) -> &mut [u8] {
-        // SAFETY: as in `elements`; `self` is borrowed mutably.
+        // SAFETY: bytes `start..end` are inside the node's own block and initialised. `&mut self` guarantees
+        // exclusive access.
         unsafe {
             std::slice::from_raw_parts_mut(
                 self.block.as_ptr().add(self.start as usize),
@@ -246,13 +254,13 @@ impl Node {
         }
     }
 
-    /// Let `remove` bytes from `place` on give way to the pieces of `insert`.
+    /// Replaces the `remove` bytes at offset `place` with the concatenated pieces of `insert`.
     #[inline]
     fn splice(&mut self, slabs: &mut SlabAllocator, place: usize, remove: usize, insert: &[&[u8]]) {
         let inserted = insert.iter().map(|piece| piece.len()).sum();
         self.make_gap(slabs, place, remove, inserted);
-        // SAFETY: a gap of that many bytes is there now; the pieces are borrowed from elsewhere, as `self` is borrowed
-        // mutably.
+        // SAFETY: `make_gap` has opened a gap at `place` that fits all pieces exactly. The pieces cannot
+        // overlap the block, because `self` is borrowed mutably.
         unsafe {
             let mut to = self.block.as_ptr().add(self.start as usize + place);
             for piece in insert {
@@ -262,14 +270,15 @@ impl Node {
         }
     }
 
-    /// Let `remove` bytes from `place` on give way to `insert` bytes that are to be written next.
+    /// Replaces the `remove` bytes at offset `place` with a gap of `insert` bytes, which the caller must
+    /// fill.
     #[inline]
     fn make_gap(&mut self, slabs: &mut SlabAllocator, place: usize, remove: usize, insert: usize) {
         let bytes = self.elements().len();
         let after = bytes - place - remove;
         let (start, end, capacity) = (self.start as usize, self.end as usize, self.capacity as usize);
         let length = bytes - remove + insert;
-        // The shorter side moves, if there is room for it.
+        // Move the shorter side if the block has space for that.
         let moves_front = place < after;
         let front_fits = insert <= remove + start;
         let back_fits = end + insert <= capacity + remove;
@@ -277,13 +286,15 @@ impl Node {
             self.relocate(slabs, length, place, remove, insert, false);
         } else if front_fits && (moves_front || !back_fits) {
             let new_start = start + remove - insert;
-            // SAFETY: the front, `place` bytes, moves within the block: `front_fits` says that `new_start` is in it,
-            // and it ends before the back begins.
+            // SAFETY: the source is the first `place` bytes of the elements. `front_fits` guarantees
+            // `new_start >= 0`, and the destination ends before the back part, so it is inside the block.
+            // `copy_from` allows overlap.
             unsafe { self.block.add(new_start).copy_from(self.block.add(start), place) };
             self.start = to_u32(new_start);
         } else if back_fits {
             let new_end = start + place + insert + after;
-            // SAFETY: the back, `after` bytes, ends within the block, as `back_fits` says.
+            // SAFETY: the source is the last `after` bytes of the elements. `back_fits` guarantees
+            // `new_end <= capacity`, so the destination is inside the block. `copy_from` allows overlap.
             unsafe {
                 let back = self.block.add(start + place + remove);
                 self.block.add(start + place + insert).copy_from(back, after);
@@ -291,12 +302,13 @@ impl Node {
             self.end = to_u32(new_end);
         } else {
             let grown = if length <= DOUBLED_BYTES_MAX { 2 * length } else { length + length / 4 };
-            // Who pushes at one end will probably go on there.
+            // Put the spare capacity at the nearer end, where more pushes are likely to follow.
             self.relocate(slabs, grown, place, remove, insert, moves_front);
         }
     }
 
-    /// Do what `make_gap` does in a new block with room for `capacity`, all slack in front or all at the end.
+    /// Like `make_gap`, but moves the elements to a new block of at least `capacity` bytes. All spare
+    /// capacity goes either before or after the elements.
     #[cold]
     fn relocate(
         &mut self,
@@ -314,8 +326,9 @@ impl Node {
         let block = slabs.allocate(capacity);
         let start = if slack_in_front { capacity - length } else { 0 };
         let old = self.elements();
-        // SAFETY: the new block has room for `length` bytes from `start` on; front and back lie within the old
-        // elements. The old block is freed with the size it was allocated with, and forgotten.
+        // SAFETY: the new block has space for `length` bytes at `start` and does not overlap the old one.
+        // Both copied ranges are within `old`. The old block is freed with its allocation size, and
+        // `self.block` is overwritten right afterwards.
         unsafe {
             let to = block.add(start).as_ptr();
             to.copy_from_nonoverlapping(old.as_ptr(), place);
@@ -330,7 +343,7 @@ impl Node {
 }
 
 fn to_u32(number: usize) -> u32 {
-    // An element is at most 512 MB long, and a node of several of them is far smaller.
+    // An element is at most 512 MB, and a node with several elements is far smaller.
     u32::try_from(number).expect("a node is smaller than 4 GiB")
 }
 

@@ -1,56 +1,55 @@
-//! Small lists as they lie in their keys' entries: the number of elements in two bytes, then the elements.
+//! Small lists, stored inline in their keyspace entry: a 2-byte element count followed by the encoded
+//! elements.
 
 use super::element::{Element, Encoded, first_size, listpack_bytes, place_of};
 use super::limits::{Fill, LISTPACK_OVERHEAD_BYTES};
 use super::{End, Iter, elements};
 
-/// A packed list, to be read.
+/// A read-only view of a packed list.
 #[derive(Clone, Copy, Debug)]
 pub struct PackedList<'a>(&'a [u8]);
 
 impl<'a> PackedList<'a> {
-    /// Bytes of the count, in front of the elements.
+    /// Size of the element count that precedes the elements.
     pub const COUNT_BYTES: usize = 2;
 
-    /// The list without elements; it is not kept under a key.
+    /// The empty list. It is never stored under a key.
     pub const EMPTY: PackedList<'static> = PackedList(&[0; Self::COUNT_BYTES]);
 
-    /// The list that lies in an entry's bytes.
+    /// Wraps the value bytes of a keyspace entry.
     #[inline]
     pub fn new(bytes: &'a [u8]) -> Self {
         Self(bytes)
     }
 
-    /// All of its bytes.
+    /// Returns the complete encoding, including the count.
     #[inline]
     pub fn bytes(self) -> &'a [u8] {
         self.0
     }
 
-    /// Number of elements.
     #[inline]
     pub fn len(self) -> usize {
         usize::from(u16::from_le_bytes([self.0[0], self.0[1]]))
     }
 
-    /// Whether there are none.
     pub fn is_empty(self) -> bool {
         self.len() == 0
     }
 
-    /// The elements.
+    /// Returns the encoded elements.
     #[inline]
     pub fn elements(self) -> &'a [u8] {
         &self.0[Self::COUNT_BYTES..]
     }
 
-    /// Where in `bytes()` element `index` begins; where the last one ends if there are `index` of them.
+    /// Returns the offset of element `index` in `bytes()`. For `index == len()`, returns the end offset.
     #[inline]
     pub fn place_of(self, index: usize) -> usize {
         Self::COUNT_BYTES + place_of(self.elements(), self.len(), index)
     }
 
-    /// The elements from `index` on, towards an end; `index` may lie behind the last one.
+    /// Iterates from element `index` towards one end. The iterator is empty if `index` is out of range.
     #[inline]
     pub fn iter(self, index: usize, towards: End) -> Iter<'a> {
         if index >= self.len() {
@@ -60,15 +59,16 @@ impl<'a> PackedList<'a> {
         elements(self.elements(), place, towards)
     }
 
-    /// The element at `index`.
+    /// Returns the element at `index`.
     #[inline]
     pub fn get(self, index: usize) -> Option<Element<'a>> {
         self.iter(index, End::Right).next()
     }
 
-    /// Whether the list would not be a small one any more with `count` elements of `bytes` in all added.
+    /// Returns true if adding `count` elements with a total size of `bytes` would exceed `fill`.
     pub fn would_exceed(self, fill: Fill, bytes: usize, count: usize) -> bool {
-        // A listpack's entries are at most ten bytes to our seven; the sum needs to be known only near the limit.
+        // A listpack entry is at most 10/7 the size of our encoding, so the exact size is only needed near
+        // the limit.
         let roughly = self.0.len() + self.0.len() / 2 + LISTPACK_OVERHEAD_BYTES;
         if !fill.is_exceeded(roughly + bytes, self.len() + count) {
             return false;
@@ -77,8 +77,8 @@ impl<'a> PackedList<'a> {
         fill.is_exceeded(exactly + bytes, self.len() + count)
     }
 
-    /// The elements without those of a value, `limit` of which are left out, the nearest to an end; and how many that
-    /// were.
+    /// Returns the encoded elements without the `limit` matches of `value` that are nearest to the end
+    /// `from`, and the number of matches removed.
     pub fn without(self, value: &Encoded<'_>, from: End, limit: usize) -> (Vec<u8>, usize) {
         let equal = self.raw_elements().filter(|raw| value.is(raw)).count();
         let left_out = equal.min(limit);
@@ -142,7 +142,7 @@ mod tests {
         let values = vec!["x"; 100];
         let bytes = packed(&values);
         let list = PackedList::new(&bytes);
-        // A listpack of these takes 300 bytes and seven more.
+        // In a listpack, these take 300 bytes plus 7 bytes of overhead.
         assert!(!list.would_exceed(Fill::new(-1), 4096 - 307, 1));
         assert!(list.would_exceed(Fill::new(-1), 4096 - 306, 1));
         assert!(!list.would_exceed(Fill::new(101), 10, 1));

@@ -1,4 +1,4 @@
-//! Taking elements out of a list.
+//! Removal of list elements.
 
 use super::directory::{Directory, Position};
 use super::element::Encoded;
@@ -6,10 +6,10 @@ use super::{End, List};
 use crate::memory::SlabAllocator;
 
 impl List {
-    /// Remove `count` elements from `start` on; both lie within the list.
+    /// Removes `count` elements starting at `start`. The range must be within the list.
     ///
-    /// Returns the nodes of which nothing is left, as a list that is to be freed: for ten million elements that takes
-    /// longer than a command should.
+    /// Returns the fully removed nodes as a separate list that the caller must free. Freeing ten million
+    /// elements inline would block for too long.
     pub fn remove_range(&mut self, slabs: &mut SlabAllocator, start: usize, count: usize) -> List {
         let mut taken = Directory::default();
         if count > 0 {
@@ -19,7 +19,7 @@ impl List {
             if in_first == count {
                 self.remove_in_node(slabs, first, first_index, count);
             } else {
-                // From the back to the front, so that the positions stay valid.
+                // Work from back to front, so that earlier positions stay valid.
                 let behind = (end < self.len()).then(|| self.nodes.find(end));
                 if let Some((last, last_index)) = behind
                     && last_index > 0
@@ -48,7 +48,8 @@ impl List {
         }
     }
 
-    /// Remove the elements with a value, `limit` of them at most, those nearest to end `from`; returns how many.
+    /// Removes up to `limit` elements equal to `value`, starting at the end `from`. Returns the number
+    /// removed.
     pub fn remove_equal(
         &mut self,
         slabs: &mut SlabAllocator,

@@ -1,11 +1,11 @@
-//! A set that is not under a key: the result of an operation on others.
+//! Builds a temporary set outside the keyspace, for the result of a set operation.
 
 use super::{Member, PackedSet, SetEncoding, SetLimits, SetObject, SetView, intset};
 use crate::collections::{Object, PACKED_BYTES_MAX};
 use crate::keyspace::{KeyHasher, NewValue, PackedForm, ValueType};
 use crate::memory::SlabAllocator;
 
-/// A set being built. One that is neither stored nor disposed of leaks its members, if there are many.
+/// A set under construction. A large set leaks its members unless it is stored or explicitly freed.
 pub struct SetBuilder<'h> {
     form: Form,
     hasher: &'h KeyHasher,
@@ -17,24 +17,24 @@ enum Form {
     Object(SetObject),
 }
 
-/// A set that was built.
+/// The result of a [`SetBuilder`].
 pub enum BuiltSet {
     Packed(PackedSet),
     Object(SetObject),
 }
 
 impl<'h> SetBuilder<'h> {
-    /// An empty set.
+    /// Creates an empty builder.
     pub fn new(encoding: SetEncoding, hasher: &'h KeyHasher, limits: SetLimits) -> Self {
         Self { form: Form::Packed(PackedSet::new(encoding)), hasher, limits }
     }
 
-    /// Take another encoding to begin with; there are no members yet.
+    /// Changes the initial encoding. The builder must still be empty.
     pub fn start_as(&mut self, encoding: SetEncoding) {
         self.form = Form::Packed(PackedSet::new(encoding));
     }
 
-    /// Add a member; false if it is there already.
+    /// Adds a member. Returns false if it was already present.
     pub fn add(&mut self, slabs: &mut SlabAllocator, member: Member<'_>) -> bool {
         let mut digits = itoa::Buffer::new();
         let text = member.text(&mut digits);
@@ -50,7 +50,7 @@ impl<'h> SetBuilder<'h> {
         }
     }
 
-    /// Remove a member; false if there is none.
+    /// Removes a member. Returns false if it was not present.
     pub fn remove(&mut self, slabs: &mut SlabAllocator, member: Member<'_>) -> bool {
         let mut digits = itoa::Buffer::new();
         let text = member.text(&mut digits);
@@ -60,7 +60,6 @@ impl<'h> SetBuilder<'h> {
         }
     }
 
-    /// Number of members.
     pub fn len(&self) -> usize {
         match &self.form {
             Form::Packed(set) => set.view().len(),
@@ -68,12 +67,12 @@ impl<'h> SetBuilder<'h> {
         }
     }
 
-    /// Whether there are no members.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Become a set of integers if all members are some, and not more of them than the limit says.
+    /// Converts the set to an intset if all members are integers and their number is within
+    /// `set-max-intset-entries`.
     pub fn turn_into_integers(&mut self, slabs: &mut SlabAllocator) {
         let view = match &self.form {
             Form::Packed(set) if set.encoding() == SetEncoding::IntSet => return,
@@ -99,7 +98,7 @@ impl<'h> SetBuilder<'h> {
         }
     }
 
-    /// The set.
+    /// Returns the finished set.
     pub fn build(self) -> BuiltSet {
         match self.form {
             Form::Packed(set) => BuiltSet::Packed(set),
@@ -109,7 +108,7 @@ impl<'h> SetBuilder<'h> {
 }
 
 impl BuiltSet {
-    /// The set, to be read.
+    /// Returns a read-only view of the set.
     pub fn view(&self) -> SetView<'_> {
         match self {
             Self::Packed(set) => set.view(),
@@ -117,7 +116,8 @@ impl BuiltSet {
         }
     }
 
-    /// What the keyspace stores: the bytes of a small set, which must have members, or an object.
+    /// Passes the set to `store` as a keyspace value: packed bytes or an object. A packed set must not be
+    /// empty.
     pub fn store<T>(self, store: impl FnOnce(NewValue<'_>) -> T) -> T {
         match self {
             Self::Packed(set) => {
@@ -127,7 +127,7 @@ impl BuiltSet {
         }
     }
 
-    /// The object that a set that is not stored has to be disposed of as.
+    /// Returns the object that the caller must free if the set is not stored, or `None` for a packed set.
     pub fn into_object(self) -> Option<Object> {
         match self {
             Self::Packed(_) => None,

@@ -1,4 +1,4 @@
-//! What OBJECT ENCODING says of a set, and when that changes.
+//! The encoding that OBJECT ENCODING reports for a set, and the rules for converting between encodings.
 
 use crate::resp::parse_i64;
 
@@ -15,12 +15,12 @@ pub enum SetEncoding {
 pub struct SetLimits {
     pub intset_entries: usize,
     pub listpack_entries: usize,
-    /// Bytes of a member.
+    /// Maximum length of a member.
     pub listpack_value_bytes: usize,
 }
 
 impl SetEncoding {
-    /// The name.
+    /// Returns the name that OBJECT ENCODING reports.
     pub fn name(self) -> &'static str {
         match self {
             Self::IntSet => "intset",
@@ -29,7 +29,7 @@ impl SetEncoding {
         }
     }
 
-    /// The encoding of a set that is new and about to get `count` members, the first of which is `first`.
+    /// Returns the encoding for a new set that is about to receive `count` members, starting with `first`.
     pub fn of_new(first: &[u8], count: usize, limits: &SetLimits) -> Self {
         if parse_i64(first).is_some() && count <= limits.intset_entries {
             Self::IntSet
@@ -40,7 +40,8 @@ impl SetEncoding {
         }
     }
 
-    /// The encoding of a set that is about to get `count` members, which may be in it already.
+    /// Returns the encoding for an existing set that is about to receive `count` members, some of which may
+    /// be duplicates.
     pub fn expecting(self, count: usize, limits: &SetLimits) -> Self {
         match self {
             Self::IntSet if count > limits.intset_entries => Self::HashTable,
@@ -49,7 +50,8 @@ impl SetEncoding {
         }
     }
 
-    /// The encoding of a set of `count` members that gets another. `widest` gives the longest text of an integer in it.
+    /// Returns the encoding after adding `member` to a set of `count` members. `widest` returns the decimal
+    /// length of the longest integer in the set.
     pub fn with(
         self,
         member: &[u8],
@@ -60,7 +62,7 @@ impl SetEncoding {
         let fits = count < limits.listpack_entries && member.len() <= limits.listpack_value_bytes;
         match self {
             Self::IntSet if parse_i64(member).is_some() => {
-                // Valkey's integer sets hold a thousand million, whatever the setting.
+                // Valkey caps an intset at 2^30 entries, regardless of the setting.
                 if count < limits.intset_entries.min(1 << 30) { Self::IntSet } else { Self::HashTable }
             }
             Self::IntSet if fits && widest() <= limits.listpack_value_bytes => Self::ListPack,

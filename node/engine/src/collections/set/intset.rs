@@ -1,17 +1,17 @@
-//! Sets of integers: sorted, each as wide as the widest needs.
+//! Intsets: sorted arrays of integers, all stored at the width of the widest one.
 //!
-//! The first byte is the width of an integer in bytes, 2, 4 or 8; the integers follow, the lowest byte first.
+//! The first byte is the width in bytes (2, 4 or 8). The little-endian integers follow.
 
-/// The integer set without members.
+/// The empty intset.
 pub const EMPTY: [u8; 1] = [2];
 
-/// Number of integers.
+/// Returns the number of integers.
 #[inline]
 pub fn len(set: &[u8]) -> usize {
     (set.len() - 1) / usize::from(set[0])
 }
 
-/// The integer at `index` of their order, `index < len()`.
+/// Returns the integer at `index` in ascending order. Requires `index < len()`.
 #[inline]
 pub fn get(set: &[u8], index: usize) -> i64 {
     let width = usize::from(set[0]);
@@ -23,18 +23,18 @@ pub fn get(set: &[u8], index: usize) -> i64 {
     }
 }
 
-/// The integers, the least first.
+/// Iterates in ascending order.
 pub fn iter(set: &[u8]) -> impl Iterator<Item = i64> {
     (0..len(set)).map(move |index| get(set, index))
 }
 
-/// Whether an integer is in the set.
+/// Returns true if the set contains `value`.
 #[inline]
 pub fn contains(set: &[u8], value: i64) -> bool {
     position(set, value).is_ok()
 }
 
-/// Add an integer; false if it is there already.
+/// Adds an integer. Returns false if it was already present.
 pub fn insert(set: &mut Vec<u8>, value: i64) -> bool {
     let Err(index) = position(set, value) else { return false };
     let width = width_of(value);
@@ -47,7 +47,7 @@ pub fn insert(set: &mut Vec<u8>, value: i64) -> bool {
     true
 }
 
-/// Append the set of these integers, which increase, to `out`.
+/// Appends an intset of `integers`, which must be in ascending order, to `out`.
 pub fn extend_sorted(out: &mut Vec<u8>, integers: &[i64]) {
     let ends = [integers.first(), integers.last()];
     let width = ends.into_iter().flatten().map(|end| width_of(*end)).max().unwrap_or(2);
@@ -55,7 +55,7 @@ pub fn extend_sorted(out: &mut Vec<u8>, integers: &[i64]) {
     integers.iter().for_each(|value| out.extend_from_slice(&value.to_le_bytes()[..width]));
 }
 
-/// Remove an integer; false if it is not there. The others stay as wide as they are.
+/// Removes an integer. Returns false if it was not present. The width never shrinks.
 pub fn remove(set: &mut Vec<u8>, value: i64) -> bool {
     let Ok(index) = position(set, value) else { return false };
     let width = usize::from(set[0]);
@@ -64,7 +64,7 @@ pub fn remove(set: &mut Vec<u8>, value: i64) -> bool {
     true
 }
 
-/// The index of an integer, or the one it would have.
+/// Binary search: returns the index of `value`, or its insertion point as the error.
 #[inline]
 fn position(set: &[u8], value: i64) -> Result<usize, usize> {
     let (mut low, mut high) = (0, len(set));

@@ -1,4 +1,4 @@
-//! The members of a large set as records: a compact length and the bytes.
+//! The record layout of a member of a large set: a compact length followed by the bytes.
 
 use std::ptr::NonNull;
 
@@ -6,16 +6,18 @@ use crate::collections::length::{length_at, length_bytes, write_length};
 use crate::collections::record_table::Record;
 use crate::keyspace::Cell;
 
-/// Records of members and nothing else.
+/// The [`Record`] format for set members.
 pub struct MemberRecord;
 
-// SAFETY: the length says where the member ends, both for reading and for the size.
+// SAFETY: `write` stores the length prefix and the member in exactly `size` bytes, and `read` uses that
+// prefix to return the same bytes.
 unsafe impl Record for MemberRecord {
     type View<'a> = &'a [u8];
 
     #[inline]
     unsafe fn read<'a>(cell: Cell) -> &'a [u8] {
-        // SAFETY: a record begins with a length, and as many bytes follow.
+        // SAFETY: the caller guarantees a live record produced by `write`, which starts with a length prefix
+        // followed by that many bytes.
         unsafe {
             let (length, prefix) = length_at(cell.pointer());
             std::slice::from_raw_parts(cell.pointer().add(prefix).as_ptr(), length)
@@ -34,7 +36,8 @@ unsafe impl Record for MemberRecord {
 
     #[inline]
     unsafe fn write(member: &[u8], block: NonNull<u8>) {
-        // SAFETY: the caller gives `size(member)` bytes, which are this length and the member.
+        // SAFETY: the caller provides `size(member)` bytes that do not overlap `member`, which is exactly the
+        // length prefix plus the member.
         unsafe {
             write_length(block, member.len())
                 .copy_from_nonoverlapping(NonNull::from(member).cast(), member.len());

@@ -1,4 +1,4 @@
-//! Sets: members without order, of text or, while all are whole numbers, of integers.
+//! The set data type: unordered strings, stored as an intset while all members are integers.
 
 mod builder;
 mod encoding;

@@ -1,4 +1,4 @@
-//! A large set.
+//! The representation of a large set.
 
 use super::{MemberRecord, SetEncoding, SetLimits};
 use crate::clock::Rng;
@@ -6,41 +6,39 @@ use crate::collections::{RecordTable, Records};
 use crate::keyspace::KeyHasher;
 use crate::memory::SlabAllocator;
 
-/// A set of records in slabs; integers are kept as text.
+/// A set whose members are slab-allocated records in a hash table. Integers are stored as strings.
 pub struct SetObject {
     members: RecordTable<MemberRecord>,
     encoding: SetEncoding,
 }
 
 impl SetObject {
-    /// An empty set.
+    /// Creates an empty set.
     pub fn new(hasher: &KeyHasher, encoding: SetEncoding) -> Self {
         Self { members: RecordTable::new(hasher), encoding }
     }
 
-    /// Number of members.
     #[inline]
     pub fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// Whether there are no members.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// What OBJECT ENCODING says.
+    /// Returns the encoding that OBJECT ENCODING reports.
     pub fn encoding(&self) -> SetEncoding {
         self.encoding
     }
 
-    /// Let OBJECT ENCODING say something else from now on.
+    /// Sets the encoding that OBJECT ENCODING reports.
     pub fn set_encoding(&mut self, encoding: SetEncoding) {
         self.encoding = encoding;
     }
 
-    /// Bytes of memory in use.
+    /// Returns the memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Self>() - size_of_val(&self.members) + self.members.memory_bytes()
     }
@@ -50,44 +48,44 @@ impl SetObject {
         self.members.relocate(slabs, place, |_| ())
     }
 
-    /// Whether this is a member.
+    /// Returns true if the set contains `member`.
     #[inline]
     pub fn contains(&self, member: &[u8]) -> bool {
         self.members.contains(member)
     }
 
-    /// All members.
+    /// Iterates over all members.
     #[inline]
     pub fn records(&self) -> Records<'_, MemberRecord> {
         self.members.iter()
     }
 
-    /// The member at `rank` of the table's order.
+    /// Returns the member at `rank` in table order.
     pub fn nth(&self, rank: usize) -> Option<&[u8]> {
         self.members.nth(rank)
     }
 
-    /// A member, each with the same chance; `None` if there is none.
+    /// Returns a uniformly random member, or `None` if the set is empty.
     pub fn random(&self, rng: &mut Rng) -> Option<&[u8]> {
         self.members.random(rng)
     }
 
-    /// One step of a scan, see [`RecordTable::scan`].
+    /// Runs one scan step. See [`RecordTable::scan`].
     pub fn scan<'a>(&'a self, cursor: u64, count: usize, visit: impl FnMut(&'a [u8])) -> u64 {
         self.members.scan(cursor, count, visit)
     }
 
-    /// The next members, see [`RecordTable::batch`].
+    /// Visits the next batch of members. See [`RecordTable::batch`].
     pub fn batch<'a>(&'a self, cursor: u64, visit: impl FnMut(&'a [u8])) -> u64 {
         self.members.batch(cursor, visit)
     }
 
-    /// Add what is not a member yet, without a look at the encoding.
+    /// Inserts a member without updating the encoding. The member must not be present yet.
     pub fn insert(&mut self, slabs: &mut SlabAllocator, member: &[u8]) {
         self.members.insert(slabs, member);
     }
 
-    /// Add a member; false if it is there already.
+    /// Adds a member. Returns false if it was already present.
     #[inline]
     pub fn add(&mut self, slabs: &mut SlabAllocator, member: &[u8], limits: &SetLimits) -> bool {
         let new = self.members.insert_if_missing(slabs, member);
@@ -100,18 +98,18 @@ impl SetObject {
         new
     }
 
-    /// Remove a member; false if there is none.
+    /// Removes a member. Returns false if it was not present.
     #[inline]
     pub fn remove(&mut self, slabs: &mut SlabAllocator, member: &[u8]) -> bool {
         self.members.remove(slabs, member)
     }
 
-    /// A copy that shares nothing with it.
+    /// Returns a deep copy.
     pub fn duplicate(&self, slabs: &mut SlabAllocator) -> Self {
         Self { members: self.members.duplicate(slabs), encoding: self.encoding }
     }
 
-    /// Free up to `budget` members; true when none is left.
+    /// Frees up to `budget` members. Returns true when all members are freed.
     pub fn free_step(&mut self, slabs: &mut SlabAllocator, budget: usize) -> bool {
         self.members.free_step(slabs, budget)
     }

@@ -1,7 +1,7 @@
-//! A small set, taken out of its entry to be changed.
+//! A small set, copied out of its keyspace entry for modification.
 //!
-//! Its first byte says what follows: 0 the members in the order in which they came, another number an integer set,
-//! see [`intset`].
+//! The first byte selects the format: 0 for a packed sequence of members in insertion order, anything else
+//! for an [`intset`].
 
 use super::{Member, SetEncoding, SetLimits, SetObject, SetView, intset};
 use crate::collections::{Object, packed};
@@ -9,18 +9,18 @@ use crate::keyspace::{KeyHasher, PackedForm, ValueType};
 use crate::memory::SlabAllocator;
 use crate::resp::parse_i64;
 
-/// The first byte of a set of members that may be anything.
+/// The first byte of a packed set of arbitrary strings.
 pub const MEMBERS: u8 = 0;
 
-/// A packed set in a buffer.
+/// A packed set in an owned buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PackedSet {
     bytes: Vec<u8>,
-    /// Whether OBJECT ENCODING says `hashtable`.
+    /// Whether OBJECT ENCODING reports `hashtable`.
     hashtable: bool,
 }
 
-/// What OBJECT ENCODING says of a packed set.
+/// Returns the encoding that OBJECT ENCODING reports for a packed set.
 pub fn packed_encoding(bytes: &[u8], hashtable: bool) -> SetEncoding {
     match (hashtable, bytes.first()) {
         (true, _) => SetEncoding::HashTable,
@@ -54,18 +54,19 @@ impl PackedForm for PackedSet {
 }
 
 impl PackedSet {
-    /// An empty set.
+    /// Creates an empty set.
     pub fn new(encoding: SetEncoding) -> Self {
         let bytes = if encoding == SetEncoding::IntSet { intset::EMPTY.to_vec() } else { vec![MEMBERS] };
         Self { bytes, hashtable: encoding == SetEncoding::HashTable }
     }
 
-    /// What OBJECT ENCODING says.
+    /// Returns the encoding that OBJECT ENCODING reports.
     pub fn encoding(&self) -> SetEncoding {
         packed_encoding(&self.bytes, self.hashtable)
     }
 
-    /// Let OBJECT ENCODING say something else from now on: what is no integer set can't become one.
+    /// Sets the encoding that OBJECT ENCODING reports, converting an intset to strings if needed. Cannot
+    /// convert strings to an intset.
     pub fn set_encoding(&mut self, encoding: SetEncoding) {
         if self.holds_integers() && encoding != SetEncoding::IntSet {
             let mut bytes = vec![MEMBERS];
@@ -76,12 +77,12 @@ impl PackedSet {
         self.hashtable = encoding == SetEncoding::HashTable;
     }
 
-    /// The set, to be read.
+    /// Returns a read-only view of the set.
     pub fn view(&self) -> SetView<'_> {
         SetView::of_packed(&self.bytes)
     }
 
-    /// The same set as a structure.
+    /// Copies the members into a [`SetObject`].
     pub(super) fn to_set_object(&self, slabs: &mut SlabAllocator, hasher: &KeyHasher) -> SetObject {
         let mut object = SetObject::new(hasher, self.encoding());
         let mut digits = itoa::Buffer::new();
@@ -93,7 +94,7 @@ impl PackedSet {
         self.bytes[0] != MEMBERS
     }
 
-    /// Add a member; false if it is there already.
+    /// Adds a member. Returns false if it was already present.
     pub fn add(&mut self, member: &[u8], limits: &SetLimits) -> bool {
         if self.holds_integers() {
             let value = parse_i64(member);
@@ -107,7 +108,7 @@ impl PackedSet {
                     return intset::insert(&mut self.bytes, value);
                 }
                 Some(value) => {
-                    // It becomes a hash table when the integer is in its place.
+                    // Insert the integer in sorted order first, then convert to `hashtable`.
                     intset::insert(&mut self.bytes, value);
                     self.set_encoding(encoding);
                 }
@@ -124,7 +125,7 @@ impl PackedSet {
         true
     }
 
-    /// Remove a member; false if there is none.
+    /// Removes a member. Returns false if it was not present.
     pub fn remove(&mut self, member: &[u8]) -> bool {
         if self.holds_integers() {
             return parse_i64(member).is_some_and(|value| intset::remove(&mut self.bytes, value));
@@ -134,7 +135,7 @@ impl PackedSet {
         true
     }
 
-    /// Remove the members at these ranks, which increase, after showing each to `visit`.
+    /// Removes the members at `ranks`, which must be ascending, and passes each one to `visit`.
     pub fn take_ranks(&mut self, ranks: &[usize], mut visit: impl FnMut(Member<'_>)) {
         let mut left = Self { bytes: vec![self.bytes[0]], hashtable: self.hashtable };
         let mut ranks = ranks.iter().copied().peekable();
@@ -155,7 +156,7 @@ impl PackedSet {
     }
 }
 
-/// Digits of the longest integer of an integer set.
+/// Returns the decimal length of the longest integer in an intset.
 fn widest(set: &[u8]) -> usize {
     let digits = |index| itoa::Buffer::new().format(intset::get(set, index)).len();
     match intset::len(set) {

@@ -1,4 +1,4 @@
-//! A set of either form, to be read.
+//! A read-only view of a set in either representation.
 
 use super::packed_set::MEMBERS;
 use super::{MemberRecord, SetEncoding, SetObject, intset, packed_encoding};
@@ -6,7 +6,7 @@ use crate::collections::{Object, Records, packed};
 use crate::keyspace::Collection;
 use crate::resp::parse_i64;
 
-/// A member of a set, as it is stored.
+/// A set member in its stored form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Member<'a> {
     Text(&'a [u8]),
@@ -14,7 +14,7 @@ pub enum Member<'a> {
 }
 
 impl<'a> Member<'a> {
-    /// The member's bytes; those of an integer are written to `digits`.
+    /// Returns the member as a byte string. An integer is formatted into `digits`.
     #[inline]
     pub fn text<'b>(self, digits: &'b mut itoa::Buffer) -> &'b [u8]
     where
@@ -26,7 +26,7 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// The member as an integer, if it is one in canonical form.
+    /// Returns the member as an integer, if it is a canonical one.
     pub fn integer(self) -> Option<i64> {
         match self {
             Self::Text(text) => parse_i64(text),
@@ -35,10 +35,10 @@ impl<'a> Member<'a> {
     }
 }
 
-/// A set as it lies in the keyspace.
+/// A read-only view of a stored set.
 #[derive(Clone, Copy, Debug)]
 pub enum SetView<'a> {
-    /// An integer set.
+    /// An intset.
     Ints(&'a [u8]),
     /// A packed sequence.
     Members(&'a [u8]),
@@ -46,7 +46,7 @@ pub enum SetView<'a> {
 }
 
 impl<'a> SetView<'a> {
-    /// The view of a set; panics if the collection is of another type.
+    /// Creates a view of a set. Panics if the collection is of another type.
     #[inline]
     pub fn new(collection: Collection<'a>) -> Self {
         match collection {
@@ -61,7 +61,6 @@ impl<'a> SetView<'a> {
         if bytes[0] == MEMBERS { Self::Members(&bytes[1..]) } else { Self::Ints(bytes) }
     }
 
-    /// Number of members.
     pub fn len(&self) -> usize {
         match self {
             Self::Ints(set) => intset::len(set),
@@ -70,12 +69,11 @@ impl<'a> SetView<'a> {
         }
     }
 
-    /// Whether there are no members.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether this is a member.
+    /// Returns true if the set contains `member`.
     #[inline]
     pub fn contains(&self, member: &[u8]) -> bool {
         match self {
@@ -85,7 +83,7 @@ impl<'a> SetView<'a> {
         }
     }
 
-    /// Whether a member of another set is one of this too.
+    /// Like `contains`, for a member taken from another set. Avoids formatting when both are intsets.
     #[inline]
     pub fn shares(&self, member: Member<'_>) -> bool {
         match (self, member) {
@@ -94,7 +92,8 @@ impl<'a> SetView<'a> {
         }
     }
 
-    /// All members; integers by size, those of a small set in the order in which they came.
+    /// Iterates over all members. An intset yields them in ascending order, any other packed set in insertion
+    /// order.
     #[inline]
     pub fn members(&self) -> Members<'a> {
         match *self {
@@ -104,7 +103,7 @@ impl<'a> SetView<'a> {
         }
     }
 
-    /// The member at `rank`, `rank < len()`, of some order.
+    /// Returns the member at `rank` in an unspecified order. Requires `rank < len()`.
     pub fn nth(&self, rank: usize) -> Option<Member<'a>> {
         match *self {
             Self::Ints(set) => (rank < intset::len(set)).then(|| Member::Int(intset::get(set, rank))),
@@ -113,8 +112,8 @@ impl<'a> SetView<'a> {
         }
     }
 
-    /// One step of SSCAN: visits about `count` members from `cursor` on, or all of them if the set is small, and
-    /// returns the next cursor, 0 at the end.
+    /// Runs one SSCAN step: visits about `count` members starting at `cursor`, or all members if the set is
+    /// small. Returns the next cursor, or 0 when the scan is complete.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Member<'a>)) -> u64 {
         match self {
             Self::Object(set) if set.encoding() == SetEncoding::HashTable => {
@@ -128,7 +127,8 @@ impl<'a> SetView<'a> {
     }
 }
 
-/// What OBJECT ENCODING says of a set in the keyspace; panics if the collection is of another type.
+/// Returns the encoding that OBJECT ENCODING reports for a stored set. Panics if the collection is of another
+/// type.
 pub fn encoding_of(collection: Collection<'_>) -> SetEncoding {
     match collection {
         Collection::Packed { bytes, flag } => packed_encoding(bytes, flag),

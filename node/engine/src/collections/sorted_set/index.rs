@@ -1,4 +1,5 @@
-//! The index of a large sorted set: a B+tree over its records, which knows how many are below each node.
+//! The index of a large sorted set: an order-statistic B+tree over its records, with a record count for each
+//! subtree.
 
 use std::ptr::NonNull;
 
@@ -8,20 +9,22 @@ use super::place::{Order, Place};
 use super::record::{ScoredMember, read_at, write_score};
 use crate::memory::SlabAllocator;
 
-/// Records in order of score and member. It does not own them: the owner keeps them alive, and takes them out
-/// before they are freed or changed. An index that is dropped before [`Index::free_step`] has emptied it leaks its
-/// nodes.
+/// Records ordered by score, then by member. The index does not own them: the owner must keep them alive, and
+/// remove them from the index before freeing or modifying them. Dropping the index before
+/// [`Index::free_step`] has emptied it leaks its nodes.
 pub struct Index {
     pub(super) root: Option<NodePointer>,
-    /// Of the root; zero is a leaf's.
+    /// Height of the root. A leaf has height 0.
     pub(super) height: u8,
     len: u32,
 }
 
-// SAFETY: all nodes belong to the index alone.
+// SAFETY: the index owns its nodes exclusively. The records belong to the enclosing `SortedSet`, which is
+// sent together with the index.
 unsafe impl Send for Index {}
 
-/// A place found: in a leaf, in front of an entry or behind the last one, and its rank.
+/// A search result: a leaf, an insertion index within it (possibly past its last entry), and the overall
+/// rank.
 #[derive(Clone, Copy)]
 struct Location {
     leaf: NodePointer,
@@ -29,7 +32,7 @@ struct Location {
     rank: usize,
 }
 
-/// Whether a node is at an end of its level, where others are probably going to be added.
+/// Whether a node is the first or last on its level, where further inserts are likely.
 #[derive(Clone, Copy)]
 struct Edge {
     first: bool,
@@ -37,22 +40,22 @@ struct Edge {
 }
 
 impl Index {
-    /// No records.
+    /// The empty index.
     pub const EMPTY: Index = Index { root: None, height: 0, len: 0 };
 
-    /// Number of records.
     #[inline]
     pub fn len(&self) -> usize {
         self.len as usize
     }
 
-    /// Bytes of all nodes. Looks at every inner node.
+    /// Returns the total size of all nodes in bytes. Visits every inner node.
     pub fn memory_bytes(&self) -> usize {
         fn below(node: NodePointer, height: u8) -> usize {
             if height == 0 {
                 return SlabAllocator::usable_bytes(size_of::<Leaf>());
             }
-            // SAFETY: the nodes of an index are alive, and of the heights that follow from its own.
+            // SAFETY: every node reachable from the root is live, and `height > 0` here, so this is an inner
+            // node. The shared borrow of the index prevents modification.
             let inner = unsafe { node.inner() };
             let own = SlabAllocator::usable_bytes(size_of::<Inner>());
             if height == 1 {
@@ -63,55 +66,57 @@ impl Index {
         self.root.map_or(0, |root| below(root, self.height))
     }
 
-    /// Number of records before a place.
+    /// Returns the number of records before `place`.
     pub fn rank(&self, place: &Place<'_>) -> usize {
         self.locate(place).map_or(0, |location| location.rank)
     }
 
-    /// Where the last leaf that begins before a place has it.
+    /// Locates `place` in the last leaf that starts before it, or in the first leaf.
     fn locate(&self, place: &Place<'_>) -> Option<Location> {
         let mut node = self.root?;
         let mut rank = 0;
         for _ in 0..self.height {
-            // SAFETY: as in `memory_bytes`.
+            // SAFETY: the top `height` levels consist of live inner nodes, and `&self` prevents modification.
             let inner = unsafe { node.inner() };
             let index = inner.find(place);
             rank += inner.counts()[..index].iter().map(|count| *count as usize).sum::<usize>();
             node = inner.nodes()[index];
         }
-        // SAFETY: below `height` inner nodes are leaves.
+        // SAFETY: after descending `height` levels, `node` is a live leaf, and `&self` prevents modification.
         let index = unsafe { node.leaf() }.count_before(place);
         Some(Location { leaf: node, index, rank: rank + index })
     }
 
-    /// The entries of the leaf that has record `rank`, and the rank's index among them; `None` if there is no such
-    /// record.
+    /// Returns the entries of the leaf that holds the record at `rank`, and that record's index among them.
+    /// Returns `None` if `rank` is out of range.
     pub fn leaf_at(&self, mut rank: usize) -> Option<(&[Entry], usize)> {
         let mut node = self.root.filter(|_| rank < self.len())?;
         for _ in 0..self.height {
-            // SAFETY: as in `memory_bytes`.
+            // SAFETY: the top `height` levels consist of live inner nodes, and `&self` prevents modification.
             let inner = unsafe { node.inner() };
             let (index, before) = inner.find_rank(rank);
             rank -= before;
             node = inner.nodes()[index];
         }
-        // SAFETY: as in `rank`; the leaf is not changed while the index is borrowed.
+        // SAFETY: after descending `height` levels, `node` is a live leaf. The result borrows `self`, so the
+        // leaf cannot change meanwhile.
         Some((unsafe { node.leaf() }.entries(), rank))
     }
 
-    /// Record `rank`.
+    /// Returns the record at `rank`.
     pub fn nth(&self, rank: usize) -> Option<ScoredMember<'_>> {
         let (entries, index) = self.leaf_at(rank)?;
-        // SAFETY: the records are alive, and not changed while the index is borrowed.
+        // SAFETY: indexed records are live, as `insert` requires, and are not modified while the index is
+        // borrowed.
         Some(unsafe { entries[index].read() })
     }
 
-    /// Add a record.
+    /// Inserts a record.
     ///
     /// # Safety
-    /// It is alive, not in the index yet, and stays alive and as it is until it is taken out.
+    /// `record` must be live and not in the index yet. It must stay live and unmodified until it is removed.
     pub unsafe fn insert(&mut self, slabs: &mut SlabAllocator, record: NonNull<u8>) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller guarantees that `record` is live and stays unmodified while it is indexed.
         let scored = unsafe { read_at(record) };
         let root = *self.root.get_or_insert_with(|| NodePointer::new_leaf(slabs, Leaf::EMPTY));
         let new = New { record, place: Place::At(scored), order: Order::of(scored.score) };
@@ -119,14 +124,15 @@ impl Index {
         let split = insert_below(slabs, root, self.height, &new, edge);
         self.len += 1;
         if let Some(right) = split {
-            // SAFETY: the root is alive, and has kept some of its records.
+            // SAFETY: `root` is a live node of height `self.height`, and it kept at least one record in the
+            // split.
             let left = unsafe { root.describe(self.height) };
             self.root = Some(NodePointer::new_inner(slabs, Inner::of(&[left, right])));
             self.height += 1;
         }
     }
 
-    /// Take record `rank` out; `None` if there is no such record.
+    /// Removes the record at `rank` from the index and returns it. Returns `None` if `rank` is out of range.
     pub fn remove(&mut self, slabs: &mut SlabAllocator, rank: usize) -> Option<NonNull<u8>> {
         let root = self.root.filter(|_| rank < self.len())?;
         let record = remove_below(slabs, root, self.height, rank);
@@ -135,10 +141,11 @@ impl Index {
         Some(record)
     }
 
-    /// Let the only child of a root be the root.
+    /// Collapses root nodes that have a single child, and frees the root if the index is empty.
     fn lower_root(&mut self, slabs: &mut SlabAllocator) {
         let Some(mut root) = self.root else { return };
-        // SAFETY: the root is alive and of that height; a node that is not the root any more is freed once.
+        // SAFETY: `root` is always a live node of height `self.height`, and `&mut self` gives exclusive
+        // access. Each freed root is replaced immediately, so it is not used or freed again.
         unsafe {
             while self.height > 0 && root.inner().len() == 1 {
                 let child = root.inner().nodes()[0];
@@ -154,38 +161,41 @@ impl Index {
         }
     }
 
-    /// Give a record another score.
+    /// Changes the score of a record and repositions it.
     ///
     /// # Safety
-    /// The record is in the index, and nothing else refers to it now.
+    /// `record` must be in the index, and no reference to it may exist during the call.
     pub unsafe fn set_score(&mut self, slabs: &mut SlabAllocator, record: NonNull<u8>, score: f64) {
-        // SAFETY: records of the index are alive.
+        // SAFETY: the caller guarantees that `record` is in the index, and indexed records are live.
         let old = unsafe { read_at(record) };
         let Some(Location { leaf, index, rank }) = self.locate(&Place::At(old)) else { return };
-        // SAFETY: `locate` found a leaf; `self` is borrowed mutably.
+        // SAFETY: `locate` returns a live leaf of this index, and `&mut self` gives exclusive access.
         let leaf = unsafe { leaf.leaf_mut() };
         let new = ScoredMember { score, member: old.member };
         let entries = leaf.entries();
-        // SAFETY: the neighbours' records are alive.
+        // SAFETY: both neighbours are indexed records, so they are live, and nothing modifies them here.
         let stays = index > 0
             && index + 1 < entries.len()
             && unsafe {
                 entries[index - 1].read().is_before(new) && new.is_before(entries[index + 1].read())
             };
         if stays {
-            // SAFETY: the caller says that nothing else refers to the record; `old` and `new` are not used again.
+            // SAFETY: `record` is live, the caller guarantees that no reference to it exists, and `old` and
+            // `new` are not used again.
             unsafe { write_score(record, score) };
             return leaf.set_order(index, Order::of(score));
         }
         self.remove(slabs, rank);
-        // SAFETY: as above; the record is in no leaf now.
+        // SAFETY: `record` is live, and no reference to it exists. It was just removed from the index, so it
+        // may be modified and inserted again.
         unsafe {
             write_score(record, score);
             self.insert(slabs, record);
         }
     }
 
-    /// Free nodes with about `budget` records; true when none is left. The records need not be alive any more.
+    /// Frees the nodes for about `budget` records. Returns true when no node is left. Does not access the
+    /// records, so they may already be freed.
     pub fn free_step(&mut self, slabs: &mut SlabAllocator, budget: usize) -> bool {
         if let Some(root) = self.root {
             let mut left = budget.div_ceil(LEAF_MAX / 2);
@@ -197,14 +207,14 @@ impl Index {
     }
 }
 
-/// A record on its way into the index.
+/// A record that is being inserted, with its search keys.
 struct New<'a> {
     record: NonNull<u8>,
     place: Place<'a>,
     order: Order,
 }
 
-/// Add a record below a node; returns the node that was split off behind it, if it was full.
+/// Inserts a record into the subtree at `node`. If `node` was split, returns its new right sibling.
 fn insert_below(
     slabs: &mut SlabAllocator,
     node: NodePointer,
@@ -215,8 +225,9 @@ fn insert_below(
     if height == 0 {
         return insert_into_leaf(slabs, node, new, edge);
     }
-    // SAFETY: the nodes of an index are alive, and each is referred to by one parent only; the index is borrowed
-    // mutably. Only one node is referred to at a time, parent or child.
+    // SAFETY: `node` is a live inner node because `height > 0`, and its children are live at `height - 1`.
+    // The index is borrowed mutably and each node has one parent, so no other reference exists. The shared
+    // reference `inner` is dead before `inner_mut` is called.
     unsafe {
         let inner = node.inner();
         let index = inner.find(&new.place);
@@ -231,7 +242,7 @@ fn insert_below(
             child.count -= right.count;
         }
         if index == 0 && new.order <= child.order {
-            // The new record may be the first one below now.
+            // The new record may now be the first in the subtree.
             let described = below.describe(height - 1);
             (child.first, child.order) = (described.first, described.order);
         }
@@ -240,10 +251,10 @@ fn insert_below(
     }
 }
 
-/// Insert a child into an inner node; returns the node that was split off behind it, if it was full.
+/// Inserts a child into an inner node. If the node was split, returns its new right sibling.
 ///
 /// # Safety
-/// `node` is a live inner node that nothing else refers to.
+/// `node` must be a live inner node with no other references to it.
 unsafe fn insert_child(
     slabs: &mut SlabAllocator,
     node: NodePointer,
@@ -251,13 +262,13 @@ unsafe fn insert_child(
     child: Child,
     edge: Edge,
 ) -> Option<Child> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees that `node` is a live inner node with no other references to it.
     let inner = unsafe { node.inner_mut() };
     if inner.len() < INNER_MAX {
         inner.insert(index, child);
         return None;
     }
-    // At the end of a level, what is full stays full: members often come in order.
+    // Members often arrive in sorted order, so split unevenly at either end of a level to keep nodes full.
     let at = if edge.last && index == INNER_MAX {
         INNER_MAX
     } else if edge.first && index <= 1 {
@@ -272,7 +283,8 @@ unsafe fn insert_child(
         right.insert(index - at, child);
     }
     let right = NodePointer::new_inner(slabs, right);
-    // SAFETY: the node was made just now and has a child. For what is no leaf, the height does not matter.
+    // SAFETY: `right` is a newly allocated inner node with at least one child. `describe` treats all non-zero
+    // heights alike.
     Some(unsafe { right.describe(1) })
 }
 
@@ -282,7 +294,8 @@ fn insert_into_leaf(
     new: &New<'_>,
     edge: Edge,
 ) -> Option<Child> {
-    // SAFETY: as in `insert_below`.
+    // SAFETY: `insert_below` only calls this at height 0, so `node` is a live leaf. The index is borrowed
+    // mutably, so no other reference exists.
     let leaf = unsafe { node.leaf_mut() };
     let index = leaf.count_before(&new.place);
     if leaf.len() < LEAF_MAX {
@@ -297,7 +310,7 @@ fn insert_into_leaf(
         LEAF_MAX / 2
     };
     let right = NodePointer::new_leaf(slabs, Leaf::EMPTY);
-    // SAFETY: the leaf was made just now.
+    // SAFETY: `right` is a newly allocated leaf, so no other reference to it exists.
     let right_leaf = unsafe { right.leaf_mut() };
     leaf.split_into(at, right_leaf);
     if index <= at && at < LEAF_MAX {
@@ -305,13 +318,16 @@ fn insert_into_leaf(
     } else {
         right_leaf.insert(index - at, new.record, new.order);
     }
-    // SAFETY: it has a record.
+    // SAFETY: `right` is a live leaf with at least one live record, either moved by the split or just
+    // inserted.
     Some(unsafe { right.describe(0) })
 }
 
-/// Take record `rank` below a node out.
+/// Removes the record at `rank` from the subtree at `node`.
 fn remove_below(slabs: &mut SlabAllocator, node: NodePointer, height: u8, rank: usize) -> NonNull<u8> {
-    // SAFETY: as in `insert_below`.
+    // SAFETY: `node` is a live node of height `height`, and its children are live at `height - 1`. The index
+    // is borrowed mutably, so no other reference exists. An emptied child is unlinked right after it is
+    // freed, and only a non-empty child is described.
     unsafe {
         if height == 0 {
             return node.leaf_mut().remove(rank).record();
@@ -323,7 +339,7 @@ fn remove_below(slabs: &mut SlabAllocator, node: NodePointer, height: u8, rank: 
         let mut child = inner.child(index);
         child.count -= 1;
         if child.count == 0 {
-            // An inner node without records has no children any more.
+            // An inner node with no records has no children left, so nothing leaks.
             below.free(slabs, height - 1);
             inner.remove(index);
             return record;
@@ -338,13 +354,13 @@ fn remove_below(slabs: &mut SlabAllocator, node: NodePointer, height: u8, rank: 
     }
 }
 
-/// Join a child that has become small with a neighbour, if they do not fill one node too much.
+/// Merges an underfull child with a sibling, if the result is at most three quarters full.
 ///
 /// # Safety
-/// `inner` is a live node's contents, with children of this height.
+/// `inner` must be a live node whose children have height `height`.
 unsafe fn join_if_sparse(slabs: &mut SlabAllocator, inner: &mut Inner, index: usize, height: u8) {
     let max = if height == 0 { LEAF_MAX } else { INNER_MAX };
-    // SAFETY: children of a live node are alive, and of the height that the caller says.
+    // SAFETY: the children of a live node are live, and the caller guarantees that they have height `height`.
     let len = |index: usize| unsafe { node_len(inner.nodes()[index], height) };
     if !is_sparse(len(index), max) {
         return;
@@ -353,7 +369,8 @@ unsafe fn join_if_sparse(slabs: &mut SlabAllocator, inner: &mut Inner, index: us
     let left = neighbours.into_iter().flatten().find(|left| may_join(len(*left) + len(*left + 1), max));
     let Some(left) = left else { return };
     let (mut one, other) = (inner.child(left), inner.child(left + 1));
-    // SAFETY: both are alive and different; the second is freed once, as its parent forgets it.
+    // SAFETY: `one` and `other` are distinct live nodes of height `height`, so the references do not alias.
+    // `other` is unlinked from the parent below, so it is not used or freed again.
     unsafe {
         if height == 0 {
             one.node.leaf_mut().append(other.node.leaf());
@@ -367,19 +384,23 @@ unsafe fn join_if_sparse(slabs: &mut SlabAllocator, inner: &mut Inner, index: us
     inner.remove(left + 1);
 }
 
+/// Returns the number of entries or children in `node`.
+///
 /// # Safety
-/// It is a live node of that height.
+/// `node` must be a live node of height `height`.
 unsafe fn node_len(node: NodePointer, height: u8) -> usize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees that `node` is live and has height `height`, which determines its type.
     unsafe { if height == 0 { node.leaf().len() } else { node.inner().len() } }
 }
 
-/// Free `left` leaves at most, from the end, and inner nodes that are empty then; true if the node itself is gone.
+/// Frees up to `left` leaves from the right end of the subtree, and any inner nodes that become empty.
+/// Returns true if `node` itself was freed.
 fn free_below(slabs: &mut SlabAllocator, node: NodePointer, height: u8, left: &mut usize) -> bool {
     if *left == 0 {
         return false;
     }
-    // SAFETY: the nodes of an index are alive, and each is freed once: its parent forgets it.
+    // SAFETY: `node` is a live node of height `height`, and the index is borrowed mutably. When this returns
+    // true, the caller unlinks the node, so it is freed only once.
     unsafe {
         if height == 0 {
             *left -= 1;

@@ -1,4 +1,5 @@
-//! Inner nodes of the index: up to 32 children, each with what it begins with and how many records are below it.
+//! Inner nodes of the B+tree. Each has up to 32 children and stores every child's first record and record
+//! count.
 
 use std::ptr::NonNull;
 
@@ -7,92 +8,98 @@ use super::place::{Order, Place};
 use super::record::read_at;
 use crate::memory::SlabAllocator;
 
-/// Children of an inner node.
+/// Maximum number of children of an inner node.
 pub const INNER_MAX: usize = 32;
 
-/// A node that gets this small is joined with a neighbour, if both together fill no more than three quarters of one.
+/// A node that is less than a quarter full is merged with a sibling, if the result is at most three quarters
+/// full.
 const QUARTER: usize = 4;
 
-/// A node with what its parent knows of it.
+/// A child node and the metadata that its parent stores for it.
 #[derive(Clone, Copy)]
 pub struct Child {
     pub node: NodePointer,
-    /// Records below.
+    /// Number of records in the subtree.
     pub count: u32,
-    /// The first record below, and the order of its score.
+    /// The first record in the subtree, and the sort key of its score.
     pub first: NonNull<u8>,
     pub order: Order,
 }
 
-/// The address of a node; the height, which its holder knows, says of which kind: leaves have height zero.
+/// An untyped pointer to a node. The holder tracks the node's height, which determines its type: leaves have
+/// height 0.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct NodePointer(pub(super) NonNull<u8>);
 
 impl NodePointer {
-    /// Put a leaf into a block of its own.
+    /// Moves a leaf into a new slab block.
     pub fn new_leaf(slabs: &mut SlabAllocator, leaf: Leaf) -> Self {
         let block = slabs.allocate(size_of::<Leaf>());
-        // SAFETY: the block is new, large enough, and aligned to eight, as a leaf is.
+        // SAFETY: the block was just allocated with the size of `Leaf`, and slab blocks have the 8-byte
+        // alignment that `Leaf` needs.
         unsafe { block.cast::<Leaf>().write(leaf) };
         Self(block)
     }
 
-    /// Put an inner node into a block of its own.
+    /// Moves an inner node into a new slab block.
     pub fn new_inner(slabs: &mut SlabAllocator, inner: Inner) -> Self {
         let block = slabs.allocate(size_of::<Inner>());
-        // SAFETY: as in `new_leaf`.
+        // SAFETY: the block was just allocated with the size of `Inner`, and slab blocks have the 8-byte
+        // alignment that `Inner` needs.
         unsafe { block.cast::<Inner>().write(inner) };
         Self(block)
     }
 
     /// # Safety
-    /// This is a leaf's address; it is alive and not changed during `'a`.
+    /// The pointer must refer to a live leaf that is not modified during `'a`.
     #[inline]
     pub unsafe fn leaf<'a>(self) -> &'a Leaf {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller guarantees a live `Leaf` that is not modified during `'a`.
         unsafe { self.0.cast::<Leaf>().as_ref() }
     }
 
     /// # Safety
-    /// This is a leaf's address; it is alive, and nothing else refers to it during `'a`.
+    /// The pointer must refer to a live leaf with no other references to it during `'a`.
     #[inline]
     pub unsafe fn leaf_mut<'a>(self) -> &'a mut Leaf {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller guarantees a live `Leaf` and exclusive access to it during `'a`.
         unsafe { self.0.cast::<Leaf>().as_mut() }
     }
 
     /// # Safety
-    /// This is an inner node's address; it is alive and not changed during `'a`.
+    /// The pointer must refer to a live inner node that is not modified during `'a`.
     #[inline]
     pub unsafe fn inner<'a>(self) -> &'a Inner {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller guarantees a live `Inner` that is not modified during `'a`.
         unsafe { self.0.cast::<Inner>().as_ref() }
     }
 
     /// # Safety
-    /// This is an inner node's address; it is alive, and nothing else refers to it during `'a`.
+    /// The pointer must refer to a live inner node with no other references to it during `'a`.
     #[inline]
     pub unsafe fn inner_mut<'a>(self) -> &'a mut Inner {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller guarantees a live `Inner` and exclusive access to it during `'a`.
         unsafe { self.0.cast::<Inner>().as_mut() }
     }
 
-    /// Free the node's block, but nothing below it.
+    /// Frees the node's block, but not its children or records.
     ///
     /// # Safety
-    /// This is a live node of that height, and its address is not used again.
+    /// The pointer must refer to a live node of height `height`, and must not be used again.
     pub unsafe fn free(self, slabs: &mut SlabAllocator, height: u8) {
         let size = if height == 0 { size_of::<Leaf>() } else { size_of::<Inner>() };
-        // SAFETY: the block was allocated with that size.
+        // SAFETY: `height` selects the size that `new_leaf` or `new_inner` allocated, and the caller does not
+        // use the pointer again.
         unsafe { slabs.free(self.0, size) };
     }
 
-    /// What a parent is to know of this node; it has at least one record.
+    /// Computes the metadata that a parent stores for this node. The node must have at least one record.
     ///
     /// # Safety
-    /// This is a live node of that height, as are its records.
+    /// The pointer must refer to a live node of height `height` whose records are live.
     pub unsafe fn describe(self, height: u8) -> Child {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller guarantees that the node and its records are live, and `height` determines the
+        // node's type.
         unsafe {
             if height == 0 {
                 let leaf = self.leaf();
@@ -108,7 +115,7 @@ impl NodePointer {
     }
 }
 
-/// One to [`INNER_MAX`] children in order, all of the same height.
+/// An inner node with 1 to [`INNER_MAX`] ordered children, all of the same height.
 #[repr(C)]
 pub struct Inner {
     len: u16,
@@ -119,7 +126,7 @@ pub struct Inner {
 }
 
 impl Inner {
-    /// A node with these children.
+    /// Creates a node with these children.
     pub fn of(children: &[Child]) -> Self {
         let nowhere = NonNull::dangling();
         let mut inner = Self {
@@ -135,25 +142,25 @@ impl Inner {
         inner
     }
 
-    /// Number of children.
+    /// Returns the number of children.
     #[inline]
     pub fn len(&self) -> usize {
         usize::from(self.len)
     }
 
-    /// How many records are below each child.
+    /// Returns the record count of each child's subtree.
     #[inline]
     pub fn counts(&self) -> &[u32] {
         &self.counts[..self.len()]
     }
 
-    /// The nodes below.
+    /// Returns the child pointers.
     #[inline]
     pub fn nodes(&self) -> &[NodePointer] {
         &self.nodes[..self.len()]
     }
 
-    /// A child.
+    /// Returns the child at `index` with its metadata.
     #[inline]
     pub fn child(&self, index: usize) -> Child {
         Child {
@@ -164,7 +171,7 @@ impl Inner {
         }
     }
 
-    /// Replace what is known of a child.
+    /// Replaces the child at `index` and its metadata.
     #[inline]
     pub fn set(&mut self, index: usize, child: Child) {
         self.nodes[index] = child.node;
@@ -173,7 +180,7 @@ impl Inner {
         self.orders[index] = child.order;
     }
 
-    /// Insert a child; there must be room.
+    /// Inserts a child. The node must not be full.
     pub fn insert(&mut self, index: usize, child: Child) {
         let len = self.len();
         self.nodes.copy_within(index..len, index + 1);
@@ -184,7 +191,7 @@ impl Inner {
         self.set(index, child);
     }
 
-    /// Take a child out.
+    /// Removes a child.
     pub fn remove(&mut self, index: usize) {
         let len = self.len();
         self.nodes.copy_within(index + 1..len, index);
@@ -194,27 +201,29 @@ impl Inner {
         self.len -= 1;
     }
 
-    /// Cut the children from `index` on off into another node.
+    /// Moves the children from `index` onwards into a new node and returns it.
     pub fn split_off(&mut self, index: usize) -> Inner {
         let moved: Vec<Child> = (index..self.len()).map(|index| self.child(index)).collect();
         self.len = index as u16;
         Self::of(&moved)
     }
 
-    /// Add the children of the node behind this one; there must be room.
+    /// Appends the children of the right sibling `other`. They must fit in this node.
     pub fn append(&mut self, other: &Inner) {
         for index in 0..other.len() {
             self.insert(self.len(), other.child(index));
         }
     }
 
-    /// The child in which a place is: the last one that begins before it, or the first.
+    /// Returns the index of the child that contains `place`: the last child that starts before it, or else
+    /// the first child.
     #[inline]
     pub fn find(&self, place: &Place<'_>) -> usize {
         let order = place.order();
         let begins_before = |index: usize| match order {
             Some(order) if self.orders[index] != order => self.orders[index] < order,
-            // SAFETY: the first records of children are alive, and not changed while the node is borrowed.
+            // SAFETY: each child's first record is in the index, so it is live and not modified while the
+            // node is borrowed.
             _ => place.is_behind(unsafe { read_at(self.firsts[index]) }),
         };
         let (mut low, mut high) = (1, self.len());
@@ -229,8 +238,8 @@ impl Inner {
         low - 1
     }
 
-    /// The child that has record `rank`, which is below the sum of all counts, and how many records there are in front
-    /// of that child.
+    /// Returns the index of the child that holds the record at `rank`, and the number of records in the
+    /// preceding children. `rank` must be less than the sum of all counts.
     #[inline]
     pub fn find_rank(&self, rank: usize) -> (usize, usize) {
         let mut before = 0;
@@ -246,12 +255,12 @@ impl Inner {
     }
 }
 
-/// Whether a node with `len` of `max` places used is to be joined with a neighbour.
+/// Returns true if a node that uses `len` of its `max` slots should be merged with a sibling.
 pub fn is_sparse(len: usize, max: usize) -> bool {
     len < max / QUARTER
 }
 
-/// Whether two nodes with `len` used places together are to be one.
+/// Returns true if two nodes with a combined length of `len` may be merged.
 pub fn may_join(len: usize, max: usize) -> bool {
     len <= max - max / QUARTER
 }

@@ -1,34 +1,34 @@
-//! Walking over a sorted set by rank.
+//! Iteration over a sorted set in rank order.
 
 use super::index::Index;
 use super::leaf::Entry;
 use super::record::ScoredMember;
 use crate::keyspace::prefetch;
 
-/// How many records ahead are loaded: each of them may be a cache miss.
+/// Number of records to prefetch ahead, because each one may be a cache miss.
 const PREFETCHED: usize = 8;
 
-/// Which way to walk.
+/// The direction of iteration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// To higher scores.
+    /// Towards higher scores.
     Up,
-    /// To lower scores.
+    /// Towards lower scores.
     Down,
 }
 
-/// Iterator over the members of an index from a rank on.
+/// Iterator over the members of an index, starting at a given rank.
 pub struct IndexIter<'a> {
     index: &'a Index,
-    /// What is left of the current leaf.
+    /// The unvisited entries of the current leaf.
     rest: &'a [Entry],
     direction: Direction,
-    /// The rank to go on from in another leaf; `None` at the end.
+    /// The rank at which to continue in the next leaf, or `None` at the end.
     next_rank: Option<usize>,
 }
 
 impl<'a> IndexIter<'a> {
-    /// Members from `rank` on, itself included.
+    /// Creates an iterator that starts with the member at `rank`.
     pub fn new(index: &'a Index, rank: usize, direction: Direction) -> Self {
         Self { index, rest: &[], direction, next_rank: Some(rank) }
     }
@@ -74,7 +74,8 @@ impl<'a> Iterator for IndexIter<'a> {
         if let Some(ahead) = ahead {
             prefetch(ahead.record().as_ptr());
         }
-        // SAFETY: the index's records are alive, and not changed while it is borrowed.
+        // SAFETY: indexed records are live, and the iterator borrows the index for `'a`, so they are not
+        // modified.
         Some(unsafe { entry.read() })
     }
 }

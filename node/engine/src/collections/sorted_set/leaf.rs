@@ -1,24 +1,25 @@
-//! Leaves of the index: addresses of records in order, each with a tag that often spares looking at the record.
+//! Leaves of the B+tree: ordered record pointers, each with a tag that often avoids dereferencing the record.
 //!
-//! A tag is a score's order on the scale of its leaf, in sixteen bits; scores beyond the ends of the scale have its
-//! first or last tag. So tags never contradict the order, and only records with the tag that is searched for have to be
-//! looked at. A cache miss is what looking at a record costs, and a search without tags would have six in each leaf.
+//! A tag is the score's sort key, scaled to 16 bits over a per-leaf range. Scores outside the range saturate
+//! to the lowest or highest tag. Tags are therefore monotonic, and a search only reads the records whose tag
+//! equals the target's. Each record read costs a cache miss, and a binary search without tags would take six
+//! per leaf.
 
 use std::ptr::NonNull;
 
 use super::place::{Order, Place};
 use super::record::{ScoredMember, read_at};
 
-/// Entries of a leaf.
+/// Maximum number of entries in a leaf.
 pub const LEAF_MAX: usize = 64;
 
 const POINTER_BITS: u32 = 48;
 const POINTER_MASK: u64 = (1 << POINTER_BITS) - 1;
 const TAG_MAX: u64 = u16::MAX as u64;
-/// A leaf whose tags differ by less than this gets a new scale when it is split.
+/// After a split, a leaf is rescaled if its tags span less than this.
 const TAG_SPAN_MIN: u64 = 0x2000;
 
-/// A record's address and tag.
+/// A record pointer (low 48 bits) and its tag (high 16 bits).
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[repr(transparent)]
 pub struct Entry(u64);
@@ -35,20 +36,20 @@ impl Entry {
         Self(tag << POINTER_BITS | address)
     }
 
-    /// The record's address.
+    /// Returns the record pointer.
     #[inline]
     pub fn record(self) -> NonNull<u8> {
         let address = std::ptr::with_exposed_provenance_mut((self.0 & POINTER_MASK) as usize);
         NonNull::new(address).expect("entries are made from pointers that are not null")
     }
 
-    /// The record.
+    /// Decodes the record.
     ///
     /// # Safety
-    /// It is alive, and not changed during `'a`.
+    /// The record must be live and not modified during `'a`.
     #[inline]
     pub unsafe fn read<'a>(self) -> ScoredMember<'a> {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller guarantees that the record is live and not modified during `'a`.
         unsafe { read_at(self.record()) }
     }
 
@@ -58,10 +59,10 @@ impl Entry {
     }
 }
 
-/// Up to [`LEAF_MAX`] entries in order. All records in it are alive.
+/// Up to [`LEAF_MAX`] ordered entries. Invariant: all of them point to live records.
 #[repr(C)]
 pub struct Leaf {
-    /// The order at which the scale begins, and by how many bits orders are shifted to become tags.
+    /// The tag scale: `tag = (order - base) >> shift`, saturated to 16 bits.
     base: u64,
     shift: u8,
     len: u16,
@@ -69,16 +70,15 @@ pub struct Leaf {
 }
 
 impl Leaf {
-    /// A leaf without entries.
+    /// The empty leaf.
     pub const EMPTY: Leaf = Leaf { base: 0, shift: 48, len: 0, entries: [Entry(0); LEAF_MAX] };
 
-    /// The entries in order.
+    /// Returns the entries in order.
     #[inline]
     pub fn entries(&self) -> &[Entry] {
         &self.entries[..usize::from(self.len)]
     }
 
-    /// Number of entries.
     #[inline]
     pub fn len(&self) -> usize {
         usize::from(self.len)
@@ -89,7 +89,7 @@ impl Leaf {
         (order.0.saturating_sub(self.base) >> self.shift).min(TAG_MAX)
     }
 
-    /// Number of entries before a place.
+    /// Returns the number of entries before `place`.
     #[inline]
     pub fn count_before(&self, place: &Place<'_>) -> usize {
         let (low, high) = match place.order() {
@@ -101,23 +101,23 @@ impl Leaf {
                 (low, low + same)
             }
         };
-        // SAFETY: a leaf's records are alive, and not changed while it is borrowed.
+        // SAFETY: the records of a leaf are live and are not modified while the leaf is borrowed.
         low + self.entries()[low..high].partition_point(|entry| place.is_behind(unsafe { entry.read() }))
     }
 
-    /// Insert a record at `index`; there must be room.
+    /// Inserts a record at `index`. The leaf must not be full.
     pub fn insert(&mut self, index: usize, record: NonNull<u8>, order: Order) {
         let len = self.len();
         self.entries.copy_within(index..len, index + 1);
         self.entries[index] = Entry::new(record, self.tag_of(order));
         self.len += 1;
-        // A young leaf does not know yet which scores it will have.
+        // The score range of a small leaf is still unknown, so rescale whenever its length doubles.
         if len < LEAF_MAX / 2 && (len + 1).is_power_of_two() {
             self.rescale();
         }
     }
 
-    /// Take an entry out.
+    /// Removes and returns the entry at `index`.
     pub fn remove(&mut self, index: usize) -> Entry {
         let removed = self.entries[index];
         let len = self.len();
@@ -126,7 +126,7 @@ impl Leaf {
         removed
     }
 
-    /// Move the entries from `index` on into an empty leaf.
+    /// Moves the entries from `index` onwards into the empty leaf `other`.
     pub fn split_into(&mut self, index: usize, other: &mut Leaf) {
         let moved = &self.entries[index..self.len()];
         other.entries[..moved.len()].copy_from_slice(moved);
@@ -137,7 +137,7 @@ impl Leaf {
         other.rescale_if_coarse();
     }
 
-    /// Add the entries of the leaf behind this one; there must be room.
+    /// Appends the entries of the right sibling `other`. They must fit in this leaf.
     pub fn append(&mut self, other: &Leaf) {
         let len = self.len();
         self.entries[len..len + other.len()].copy_from_slice(other.entries());
@@ -145,12 +145,12 @@ impl Leaf {
         self.rescale();
     }
 
-    /// Let a record lie elsewhere.
+    /// Updates the pointer of a relocated record.
     pub fn set_record(&mut self, index: usize, record: NonNull<u8>) {
         self.entries[index] = Entry::new(record, self.entries[index].tag());
     }
 
-    /// Tell of a score that was changed without changing the order.
+    /// Updates the tag after a score change that does not move the entry.
     pub fn set_order(&mut self, index: usize, order: Order) {
         self.entries[index] = Entry::new(self.entries[index].record(), self.tag_of(order));
     }
@@ -167,11 +167,12 @@ impl Leaf {
 
     #[inline]
     fn order(&self, index: usize) -> Order {
-        // SAFETY: a leaf's records are alive, and not changed while it is borrowed.
+        // SAFETY: the records of a leaf are live and are not modified while the leaf is borrowed.
         Order::of(unsafe { self.entries()[index].read() }.score)
     }
 
-    /// Choose the scale anew: what there is gets its middle half, for others to come before and behind.
+    /// Recomputes the tag scale so that the current scores take about its middle half, leaving space for
+    /// lower and higher scores.
     #[cold]
     fn rescale(&mut self) {
         let len = self.len();
@@ -183,7 +184,7 @@ impl Leaf {
         if span > 0 {
             self.base = first.saturating_sub(span / 2);
             let used_bits = 64 - span.leading_zeros();
-            // Twice the span is to fit into sixteen bits.
+            // Twice the span must fit in 16 bits.
             self.shift = (used_bits + 1).saturating_sub(16) as u8;
         }
         for index in 0..len {

@@ -1,6 +1,8 @@
-//! Sorted sets: members with scores, found by member in a table of records and by rank or score in an index over them.
+//! The sorted set data type. A hash table finds records by member, and a B+tree over the same records finds
+//! them by rank or score.
 //!
-//! A sorted set of up to [`PACKED_BYTES_MAX`](super::PACKED_BYTES_MAX) lies in its key's entry instead: see [`packed`].
+//! A sorted set of up to [`PACKED_BYTES_MAX`](super::PACKED_BYTES_MAX) bytes is stored inline in its keyspace
+//! entry instead; see [`packed`].
 
 mod index;
 mod inner;
@@ -21,44 +23,44 @@ use super::{Record, RecordTable};
 use crate::keyspace::KeyHasher;
 use crate::memory::SlabAllocator;
 
-/// A sorted set that does not lie in its key's entry. Dropping it leaks its records: see [`SortedSet::free_step`].
+/// A sorted set that is stored outside its keyspace entry. Dropping it leaks the records; free them with
+/// [`SortedSet::free_step`].
 pub struct SortedSet {
     table: RecordTable<ScoredRecord>,
     index: Index,
-    /// Whether it says "skiplist"; otherwise "listpack".
+    /// Whether OBJECT ENCODING reports `skiplist` instead of `listpack`.
     pub skiplist: bool,
 }
 
 impl SortedSet {
-    /// An empty set.
+    /// Creates an empty sorted set.
     pub fn new(hasher: &KeyHasher, skiplist: bool) -> Self {
         Self { table: RecordTable::new(hasher), index: Index::EMPTY, skiplist }
     }
 
-    /// Number of members.
     #[inline]
     pub fn len(&self) -> usize {
         self.table.len()
     }
 
-    /// Whether there are no members.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Bytes of memory it takes.
+    /// Returns the memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         let beside = size_of::<Self>() - size_of_val(&self.table);
         beside + self.index.memory_bytes() + self.table.memory_bytes()
     }
 
-    /// The score of a member.
+    /// Returns the score of `member`.
     #[inline]
     pub fn score(&self, member: &[u8]) -> Option<f64> {
         self.table.find(member).map(|record| record.score)
     }
 
-    /// Give a member the score that `decide` returns for the current one; `None` leaves things as they are.
+    /// Calls `decide` with the member's current score, if any, and stores the score that it returns. If it
+    /// returns `None`, nothing changes.
     #[inline]
     pub fn update(
         &mut self,
@@ -72,24 +74,27 @@ impl SortedSet {
             }
             return;
         };
-        // SAFETY: the table's cells are of live records.
+        // SAFETY: `cell` was just found in the table, so it points to a live record. Only the score is copied
+        // out.
         let old = unsafe { ScoredRecord::read(cell) }.score;
         if let Some(score) = decide(Some(old))
             && (score != old || score.is_sign_negative() != old.is_sign_negative())
         {
-            // SAFETY: every record of the table is in the index, and `self` is borrowed mutably.
+            // SAFETY: every record in the table is also in the index, and `&mut self` rules out other
+            // references to it.
             unsafe { self.index.set_score(slabs, cell.pointer(), score) };
         }
     }
 
-    /// Add a member that is not in the set.
+    /// Inserts a member, which must not be present yet.
     pub fn insert(&mut self, slabs: &mut SlabAllocator, new: ScoredMember<'_>) {
         let cell = self.table.insert(slabs, new);
-        // SAFETY: the record is new; it is taken out of the index before it is freed or changed.
+        // SAFETY: the record was just allocated, so it is live and not indexed yet. It is only modified
+        // through the index, and the index never reads it after it is freed.
         unsafe { self.index.insert(slabs, cell.pointer()) };
     }
 
-    /// Remove a member; returns its score.
+    /// Removes a member and returns its score.
     pub fn remove(&mut self, slabs: &mut SlabAllocator, member: &[u8]) -> Option<f64> {
         let record = self.table.find(member)?;
         let (score, rank) = (record.score, self.index.rank(&Place::At(record)));
@@ -98,7 +103,8 @@ impl SortedSet {
         Some(score)
     }
 
-    /// Remove `count` members from `rank` on, after showing each to `visit`; from the highest rank down if asked to.
+    /// Removes the members with ranks `rank..rank + count` in the order given by `direction`, passing each
+    /// one to `visit` first.
     pub fn remove_range(
         &mut self,
         slabs: &mut SlabAllocator,
@@ -112,7 +118,7 @@ impl SortedSet {
             let next = if direction == Direction::Up { rank } else { rank + count - 1 - step };
             let Some(record) = self.index.nth(next) else { return };
             visit(record);
-            // The record is freed while its member is looked up.
+            // Copy the member, because `table.remove` frees the record that it points into.
             member.clear();
             member.extend_from_slice(record.member);
             self.index.remove(slabs, next);
@@ -120,41 +126,42 @@ impl SortedSet {
         }
     }
 
-    /// Number of members before a place.
+    /// Returns the number of members before `place`.
     pub fn rank(&self, place: &Place<'_>) -> usize {
         self.index.rank(place)
     }
 
-    /// The members from `rank` on.
+    /// Iterates over the members, starting at `rank`.
     pub fn iter(&self, rank: usize, direction: Direction) -> IndexIter<'_> {
         IndexIter::new(&self.index, rank, direction)
     }
 
-    /// The member of a rank.
+    /// Returns the member at `rank`.
     pub fn nth(&self, rank: usize) -> Option<ScoredMember<'_>> {
         self.index.nth(rank)
     }
 
-    /// One step of ZSCAN: see [`RecordTable::scan`].
+    /// Runs one ZSCAN step. See [`RecordTable::scan`].
     pub fn scan<'a>(&'a self, cursor: u64, count: usize, visit: impl FnMut(ScoredMember<'a>)) -> u64 {
         self.table.scan(cursor, count, visit)
     }
 
-    /// All members, in no particular order.
+    /// Iterates over all members in an unspecified order.
     pub fn members(&self) -> impl Iterator<Item = ScoredMember<'_>> {
         self.table.iter()
     }
 
-    /// A copy that shares nothing with it.
+    /// Returns a deep copy.
     pub fn duplicate(&self, slabs: &mut SlabAllocator) -> Self {
         let mut copy = Self::new(self.table.hasher(), self.skiplist);
         self.iter(0, Direction::Up).for_each(|member| copy.insert(slabs, member));
         copy
     }
 
-    /// Free up to `budget` members; true when none is left. It is of no use afterwards.
+    /// Frees up to `budget` members. Returns true when all members are freed. After the first call, the set
+    /// must not be used for anything else.
     pub fn free_step(&mut self, slabs: &mut SlabAllocator, budget: usize) -> bool {
-        // The index does not look at the records that it no longer has.
+        // Freeing index nodes does not read the records, so the records can be freed first.
         self.table.free_step(slabs, budget) & self.index.free_step(slabs, budget)
     }
 }

@@ -1,21 +1,22 @@
-//! Small sorted sets as they lie in their keys' entries: score, member, score, member, in order.
+//! Small sorted sets, stored inline in their keyspace entry as ordered score and member pairs.
 //!
-//! A score is one byte if it is a small whole number, else a byte that says in which form it follows.
+//! A score that is a small non-negative integer takes one byte. Any other score is a tag byte followed by the
+//! value.
 
 use super::place::Place;
 use super::record::ScoredMember;
 use crate::collections::length::{Prefix, read_length};
 
-/// First bytes below this are the score.
+/// A first byte below this value is itself the score.
 const SMALL_END: u8 = 0xf0;
 const I16: u8 = 0xf0;
 const I32: u8 = 0xf1;
-/// Six bytes of a whole number: milliseconds since 1970 need them.
+/// Tag of a 6-byte integer, which is enough for a Unix time in milliseconds.
 const I48: u8 = 0xf2;
 const F32: u8 = 0xf3;
 const F64: u8 = 0xf4;
 
-/// A score as it is written, for instance as a piece of a splice.
+/// An encoded score, for example to pass to a splice.
 #[derive(Clone, Copy, Debug)]
 pub struct PackedScore {
     bytes: [u8; 9],
@@ -23,11 +24,11 @@ pub struct PackedScore {
 }
 
 impl PackedScore {
-    /// The shortest form of a score.
+    /// Encodes a score in its compact form.
     pub fn new(score: f64) -> Self {
         let mut packed = Self { bytes: [0; 9], count: 1 };
         let whole = score as i64;
-        // The negative zero is not the whole number that it is equal to.
+        // Negative zero equals 0 but must keep its sign, so it is not encoded as an integer.
         if whole as f64 == score && !(whole == 0 && score.is_sign_negative()) {
             if (0..i64::from(SMALL_END)).contains(&whole) {
                 packed.bytes[0] = whole as u8;
@@ -54,14 +55,14 @@ impl PackedScore {
         self
     }
 
-    /// The bytes to write.
+    /// Returns the encoded bytes.
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes[..usize::from(self.count)]
     }
 }
 
-/// The score at the start of `bytes`, and the bytes it takes.
+/// Decodes the score at the start of `bytes`. Returns the score and its encoded size.
 #[inline]
 fn read_score(bytes: &[u8]) -> (f64, usize) {
     fn number<const N: usize>(bytes: &[u8]) -> [u8; N] {
@@ -80,13 +81,13 @@ fn read_score(bytes: &[u8]) -> (f64, usize) {
     }
 }
 
-/// A member where it lies in a packed sorted set.
+/// A member and its byte range in a packed sorted set.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct PackedMember<'a> {
     pub scored: ScoredMember<'a>,
-    /// Where its score begins.
+    /// Offset of the member's score.
     pub start: usize,
-    /// Where the next member's score begins.
+    /// Offset of the next member's score.
     pub end: usize,
 }
 
@@ -97,7 +98,7 @@ pub struct PackedMembers<'a> {
     at: usize,
 }
 
-/// The members of a packed sorted set, in order.
+/// Iterates over the members of a packed sorted set in order.
 #[inline]
 pub fn members(bytes: &[u8]) -> PackedMembers<'_> {
     PackedMembers { bytes, at: 0 }
@@ -122,22 +123,22 @@ impl<'a> Iterator for PackedMembers<'a> {
     }
 }
 
-/// The member with this name.
+/// Finds `member` by linear search.
 pub fn find<'a>(bytes: &'a [u8], member: &[u8]) -> Option<PackedMember<'a>> {
     members(bytes).find(|found| found.scored.member == member)
 }
 
-/// Number of members, and bytes of the longest one.
+/// Returns the number of members and the length of the longest one.
 pub fn measure(bytes: &[u8]) -> (usize, usize) {
     members(bytes).fold((0, 0), |(count, longest), found| (count + 1, longest.max(found.scored.member.len())))
 }
 
-/// Number of members.
+/// Counts the members.
 pub fn count(bytes: &[u8]) -> usize {
     members(bytes).count()
 }
 
-/// Number of members before a place, and where in `bytes` it is.
+/// Returns the number of members before `place`, and its byte offset in `bytes`.
 pub fn locate(bytes: &[u8], place: &Place<'_>) -> (usize, usize) {
     let mut rank = 0;
     let mut at = 0;
@@ -148,7 +149,7 @@ pub fn locate(bytes: &[u8], place: &Place<'_>) -> (usize, usize) {
     (rank, at)
 }
 
-/// Append a member, which must come behind all that are there.
+/// Appends a member, which must sort after all existing members.
 pub fn push(out: &mut Vec<u8>, new: ScoredMember<'_>) {
     out.extend_from_slice(PackedScore::new(new.score).as_bytes());
     out.extend_from_slice(Prefix::new(new.member.len()).as_bytes());

@@ -1,39 +1,39 @@
-//! The order of a sorted set, and places in it.
+//! Sort keys for scores, and boundaries between the members of a sorted set.
 
 use super::record::ScoredMember;
 
-/// A score as a number of which a larger one stands for a larger score; the two zeros are equal.
+/// A score mapped to an integer that sorts in the same order. Positive and negative zero map to the same key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Order(pub u64);
 
 impl Order {
-    /// The order of a score, which is a number.
+    /// Returns the sort key of `score`, which must not be NaN.
     #[inline]
     pub fn of(score: f64) -> Self {
-        // Adding zero makes the negative zero positive.
+        // Adding zero turns negative zero into positive zero.
         let bits = (score + 0.0).to_bits();
         let sign = 1 << 63;
         Self(if bits & sign == 0 { bits | sign } else { !bits })
     }
 }
 
-/// A place between members: what stands in front of it is "before" it.
+/// A boundary between two adjacent members of a sorted set, used as a search target.
 #[derive(Clone, Copy, Debug)]
 pub enum Place<'a> {
-    /// In front of all members with this score and higher ones.
+    /// Before all members with this score or a higher one.
     BeforeScore(f64),
-    /// Behind all members with this score and lower ones.
+    /// After all members with this score or a lower one.
     AfterScore(f64),
-    /// Where a member with this score stands, or would stand.
+    /// Immediately before this member and score, whether or not the set contains it.
     At(ScoredMember<'a>),
-    /// In front of this member and greater ones, in a set of members with the same score.
+    /// Before this member and all lexicographically greater ones. Assumes that all scores are equal.
     BeforeMember(&'a [u8]),
-    /// Behind this member and smaller ones, in a set of members with the same score.
+    /// After this member and all lexicographically smaller ones. Assumes that all scores are equal.
     AfterMember(&'a [u8]),
 }
 
 impl Place<'_> {
-    /// The order of the scores around the place; `None` if scores do not matter.
+    /// Returns the sort key of the boundary's score, or `None` for a lexicographic boundary.
     #[inline]
     pub fn order(&self) -> Option<Order> {
         match self {
@@ -43,7 +43,7 @@ impl Place<'_> {
         }
     }
 
-    /// Whether a member stands before the place.
+    /// Returns true if the boundary is after `other`.
     #[inline]
     pub fn is_behind(&self, other: ScoredMember<'_>) -> bool {
         match self {

@@ -1,4 +1,4 @@
-//! Records of a large sorted set: score and member in one block.
+//! The record layout of a large sorted set: score and member in one block.
 
 use std::cmp::Ordering;
 use std::ptr::NonNull;
@@ -17,29 +17,31 @@ pub struct ScoredMember<'a> {
 }
 
 impl ScoredMember<'_> {
-    /// Whether this one comes first: by score, and by member among equal scores.
+    /// Returns true if `self` sorts before `other`: by score, then by member.
     #[inline]
     pub fn is_before(self, other: ScoredMember<'_>) -> bool {
         self.score < other.score || (self.score == other.score && self.member < other.member)
     }
 
-    /// Which of two comes first; scores are numbers.
+    /// Compares by score, then by member. Scores are never NaN.
     pub fn order(self, other: ScoredMember<'_>) -> Ordering {
         let by_score = self.score.partial_cmp(&other.score).unwrap_or(Ordering::Equal);
         by_score.then_with(|| self.member.cmp(other.member))
     }
 }
 
-/// A record lies as its score, its member's length and its member.
+/// The [`Record`] format for sorted sets: the score, the member's compact length, and the member.
 pub struct ScoredRecord;
 
-// SAFETY: `write` writes what `size` counts, and `read` reads the same back.
+// SAFETY: `write` stores the score, the length prefix and the member in exactly `size` bytes, and `read`
+// decodes the same layout.
 unsafe impl Record for ScoredRecord {
     type View<'a> = ScoredMember<'a>;
 
     #[inline]
     unsafe fn read<'a>(cell: Cell) -> ScoredMember<'a> {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller guarantees that `cell` points to a live sorted set record that is not modified
+        // during `'a`, which is what `read_at` requires.
         unsafe { read_at(cell.pointer()) }
     }
 
@@ -55,7 +57,8 @@ unsafe impl Record for ScoredRecord {
 
     #[inline]
     unsafe fn write(view: ScoredMember<'_>, block: NonNull<u8>) {
-        // SAFETY: the block is aligned to eight and as large as `size` says.
+        // SAFETY: the caller provides `size(view)` bytes that do not overlap the member. The block is 8-byte
+        // aligned, as the leading `f64` requires.
         unsafe {
             block.cast::<f64>().write(view.score);
             let place = write_length(block.add(SCORE_BYTES), view.member.len());
@@ -64,13 +67,14 @@ unsafe impl Record for ScoredRecord {
     }
 }
 
-/// The record at an address.
+/// Decodes the record at `pointer`.
 ///
 /// # Safety
-/// A live record lies there, and is not changed during `'a`.
+/// `pointer` must point to a live record that is not modified during `'a`.
 #[inline]
 pub unsafe fn read_at<'a>(pointer: NonNull<u8>) -> ScoredMember<'a> {
-    // SAFETY: the caller says that score, length and member lie there.
+    // SAFETY: the caller guarantees a live record, which consists of an aligned `f64`, a length prefix and
+    // that many member bytes.
     unsafe {
         let score = pointer.cast::<f64>().read();
         let start = pointer.add(SCORE_BYTES);
@@ -80,12 +84,12 @@ pub unsafe fn read_at<'a>(pointer: NonNull<u8>) -> ScoredMember<'a> {
     }
 }
 
-/// Give the record at an address another score.
+/// Overwrites the score of the record at `pointer`.
 ///
 /// # Safety
-/// A live record lies there, to which nothing else refers now.
+/// `pointer` must point to a live record with no references to it.
 #[inline]
 pub unsafe fn write_score(pointer: NonNull<u8>, score: f64) {
-    // SAFETY: a record begins with its score, aligned.
+    // SAFETY: a record starts with an 8-byte-aligned `f64`, and the caller guarantees exclusive access.
     unsafe { pointer.cast::<f64>().write(score) };
 }

@@ -1,4 +1,5 @@
-//! Moving the parts of a large sorted set out of slabs that are being emptied: its records, then the index's nodes.
+//! Defragmentation of a large sorted set: moves its records, then its index nodes, out of slabs that are
+//! being evacuated.
 
 use super::inner::NodePointer;
 use super::place::Place;
@@ -6,9 +7,10 @@ use super::record::read_at;
 use super::{Index, SortedSet};
 use crate::memory::SlabAllocator;
 
-/// In a place: it is a rank, at which the walk over the index goes on.
+/// Cursor flag for the second phase. When it is set, the other bits are the rank at which to resume in the
+/// index.
 const IN_INDEX: u64 = 1 << 63;
-/// Leaves that are looked at in a row.
+/// Number of leaves that one step examines.
 const LEAVES_PER_STEP: usize = 16;
 
 impl SortedSet {
@@ -23,7 +25,8 @@ impl SortedSet {
         }
         let index = &mut self.index;
         let next = self.table.relocate(slabs, place, |record| {
-            // SAFETY: the record is a copy of one that the index has, which is alive until this returns.
+            // SAFETY: `record` is a live copy of an indexed record, so it is equal to the record at `rank`.
+            // The original stays live until this callback returns, so the search may still read it.
             unsafe {
                 let rank = index.rank(&Place::At(read_at(record)));
                 index.set_record(rank, record);
@@ -34,13 +37,14 @@ impl SortedSet {
 }
 
 impl Index {
-    /// Let record `rank` lie elsewhere.
+    /// Points the index at the new address of the record at `rank`.
     ///
     /// # Safety
-    /// `record` is an equal one, which takes its place.
+    /// `record` must be a live copy of that record.
     unsafe fn set_record(&mut self, mut rank: usize, record: std::ptr::NonNull<u8>) {
         let Some(mut node) = self.root.filter(|_| rank < self.len()) else { return };
-        // SAFETY: the nodes of an index are alive, of the heights that follow from its own, and it is borrowed mutably.
+        // SAFETY: the descent passes `height` live inner nodes and ends at a live leaf. `&mut self` gives
+        // exclusive access to all of them.
         unsafe {
             for _ in 0..self.height {
                 let inner = node.inner_mut();
@@ -57,12 +61,14 @@ impl Index {
         }
     }
 
-    /// Move the leaf that has record `rank`, and the nodes above it. Returns the rank of the next leaf's first record.
+    /// Relocates the leaf that holds the record at `rank`, and its ancestors. Returns the rank of the first
+    /// record in the next leaf, or `None` after the last leaf.
     fn relocate(&mut self, slabs: &mut SlabAllocator, rank: usize) -> Option<usize> {
         let mut node = self.root.filter(|_| rank < self.len())?.relocated(slabs);
         self.root = Some(node);
         let mut left = rank;
-        // SAFETY: as above.
+        // SAFETY: the descent passes `height` live inner nodes and ends at a live leaf, and `&mut self` gives
+        // exclusive access. Each node is only accessed at its new address.
         unsafe {
             for _ in 0..self.height {
                 let inner = node.inner_mut();
@@ -79,10 +85,12 @@ impl Index {
 }
 
 impl NodePointer {
-    /// The node, at another address if it was to be moved; the old one is not to be used again.
+    /// Moves the node if its slab is being evacuated, and returns its current address. The old pointer must
+    /// not be used again.
     fn relocated(self, slabs: &mut SlabAllocator) -> Self {
         let mut node = self;
-        // SAFETY: nodes are live blocks of the allocator, and the caller's pointer is the only one to them.
+        // SAFETY: the node is a live block of `slabs`. The only pointer to it is in its parent or in
+        // `Index::root`, and the caller replaces that pointer with the result.
         unsafe { slabs.relocate(self.0, |block| node = Self(block)) };
         node
     }

@@ -1,10 +1,12 @@
-//! Blocks: the entries of a stretch of a stream, packed.
+//! Stream blocks: consecutive entries packed into one listpack, like a Redis stream node.
 //!
-//! A block is a listpack. First come how many entries live, how many were deleted, and the field names of the entry
-//! that the block was made for: their number, the names, 0. Then the entries: flags, the id as two differences to the
-//! block's own id, then the values alone if the names are those in front, else the number of pairs and the pairs;
-//! last the number of the entry's elements, by which the block can be walked backwards. A deleted entry keeps its
-//! place.
+//! The header (Redis's master entry) holds the number of live entries, the number of deleted entries, and the
+//! field names of the block's first entry: their count, the names, and a terminating 0.
+//!
+//! Each entry holds its flags, its ID as two deltas from the block's master ID, and its fields. If the field
+//! names match the header, only the values are stored; otherwise the number of pairs and the pairs are. The
+//! entry ends with its element count, which allows backward traversal. A deleted entry stays in the block as
+//! a tombstone.
 
 use super::StreamId;
 use super::fields::{Elements, Fields};
@@ -15,13 +17,13 @@ use crate::memory::SlabBytes;
 const FLAG_DELETED: i64 = 1;
 const FLAG_SAME_NAMES: i64 = 2;
 
-/// Flags and the two parts of the id.
+/// The flags and the two parts of the ID.
 const FIXED_ELEMENTS: usize = 3;
 
-/// What entry and block take besides the strings, roughly: for a first allocation that will do.
+/// Estimated encoding overhead, excluding strings. Used to size the first allocation.
 const ENTRY_BYTES: usize = 12;
 
-/// Entries with ids from a block's own on.
+/// A block of entries whose IDs are at least the block's master ID.
 #[derive(Clone, Debug)]
 pub(super) struct Block {
     pack: Pack,
@@ -30,7 +32,7 @@ pub(super) struct Block {
 }
 
 impl Block {
-    /// A block for an entry with these names, without any entry.
+    /// Creates an empty block with `names` as the field names in its header.
     pub fn new<'n>(names: impl ExactSizeIterator<Item = &'n [u8]> + Clone) -> Self {
         let bytes: usize = names.clone().map(<[u8]>::len).sum();
         let mut pack = Listpack::with_room(2 * bytes + (3 + names.len()) * ENTRY_BYTES);
@@ -44,42 +46,42 @@ impl Block {
         Self { pack: Pack::Open(pack), live: 0, dead: 0 }
     }
 
-    /// The block that a listpack is.
+    /// Creates a sealed block from a copy of an encoded listpack.
     pub fn of_listpack(listpack: &[u8], live: u64, dead: u64) -> Self {
         Self { pack: Pack::Sealed(SlabBytes::copy_of(listpack)), live, dead }
     }
 
-    /// Entries that are there.
+    /// Returns the number of live entries.
     pub fn live(&self) -> u64 {
         self.live
     }
 
-    /// Entries that are there or were deleted in their place.
+    /// Returns the number of entries, including tombstones.
     pub fn total(&self) -> u64 {
         self.live + self.dead
     }
 
-    /// Bytes of the listpack.
+    /// Returns the encoded listpack.
     pub fn bytes(&self) -> &[u8] {
         self.pack.bytes()
     }
 
-    /// Bytes of memory allocated for the listpack.
+    /// Returns the allocated size of the listpack in bytes.
     pub fn allocated_bytes(&self) -> usize {
         self.pack.allocated_bytes()
     }
 
-    /// Lie elsewhere from now on, if it is in a slab that is being emptied.
+    /// Moves the block if its slab is being evacuated.
     pub fn relocate(&mut self) {
         self.pack.relocate();
     }
 
-    /// Give back what was allocated for entries that will not come.
+    /// Releases spare capacity once no more entries are expected.
     pub fn seal(&mut self) {
         self.pack.seal();
     }
 
-    /// Add an entry behind all others. `words` are its names and values by turns; `own_id` is the block's.
+    /// Appends an entry. `words` alternates field names and values, and `own_id` is the block's master ID.
     pub fn append<'w>(
         &mut self,
         own_id: StreamId,
@@ -105,13 +107,13 @@ impl Block {
         self.pack.set_int(FIRST, self.live as i64);
     }
 
-    /// Whether the block's names are these.
+    /// Returns true if `names` equals the field names in the header.
     fn has_names<'n>(&self, mut names: impl ExactSizeIterator<Item = &'n [u8]>) -> bool {
         let mut own = self.head().names(self.bytes());
         own.len() == names.len() && own.all(|own| names.next().is_some_and(|name| own.is(name)))
     }
 
-    /// What stands in front of the entries.
+    /// Parses the block header.
     pub fn head(&self) -> Head {
         let pack = self.bytes();
         let dead = listpack::skip(pack, FIRST);
@@ -119,17 +121,17 @@ impl Block {
         Head { names, name_count: count as usize }
     }
 
-    /// Mark the entry at `at`, which lives, as deleted.
+    /// Marks the live entry at offset `at` as deleted.
     pub fn delete(&mut self, at: usize) {
         let (flags, _) = listpack::read_int(self.bytes(), at);
         debug_assert!(flags & FLAG_DELETED == 0);
-        // One byte before and after: `at` stays right.
+        // The encoded size of the flags does not change, so entry offsets stay valid.
         self.pack.set_int(at, flags | FLAG_DELETED);
         self.count(self.live - 1, self.dead + 1);
     }
 
-    /// Delete living entries from the first on, until `stop`, which is asked before each entry, dead or alive, with
-    /// the entry's id and how many have been deleted.
+    /// Deletes live entries from the front until `stop` returns true, and returns the number deleted. `stop`
+    /// is called before every entry, including tombstones, with the entry's ID and the number deleted so far.
     pub fn delete_first(&mut self, own_id: StreamId, mut stop: impl FnMut(StreamId, u64) -> bool) -> u64 {
         let head = self.head();
         let mut at = head.entries(self.bytes());
@@ -148,7 +150,7 @@ impl Block {
         deleted
     }
 
-    /// The id of the last entry, deleted or not.
+    /// Returns the ID of the last entry, even if it is deleted.
     pub fn last_id(&self, own_id: StreamId) -> StreamId {
         let at = RawEntry::start_before(self.bytes(), listpack::end(self.bytes()));
         let entry = RawEntry::read(self.bytes(), own_id, self.head(), at);
@@ -163,7 +165,7 @@ impl Block {
     }
 }
 
-/// Where a block's names are, and how many.
+/// The offset and number of the field names in a block header.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Head {
     names: usize,
@@ -175,7 +177,7 @@ impl Head {
         Elements { pack, at: self.names, left: self.name_count }
     }
 
-    /// Where the first entry is.
+    /// Returns the offset of the first entry.
     pub fn entries(self, pack: &[u8]) -> usize {
         let mut names = self.names(pack);
         names.by_ref().for_each(drop);
@@ -183,22 +185,22 @@ impl Head {
     }
 }
 
-/// An entry in its block.
+/// The ID, flags and offsets of an entry in a block.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RawEntry {
     pub id: StreamId,
     flags: i64,
-    /// Where its flags are.
+    /// Offset of the entry, which starts with its flags.
     pub start: usize,
-    /// Where its values or pairs are, and how many.
+    /// Offset of the values or pairs, and the number of fields.
     body: usize,
     pairs: usize,
-    /// Where the next entry is.
+    /// Offset of the next entry.
     pub end: usize,
 }
 
 impl RawEntry {
-    /// The entry at `at`, if one is there.
+    /// Parses the entry at offset `at`. Returns `None` at the end of the block.
     #[inline]
     pub fn read(pack: &[u8], own_id: StreamId, head: Head, at: usize) -> Option<Self> {
         if listpack::is_end(pack, at) {
@@ -214,14 +216,14 @@ impl RawEntry {
             (pairs, elements, body) = (count as usize, 2 * count as usize, next);
         }
         let mut end = body;
-        // The last one says how many elements there are.
+        // Skip one extra element: the trailing element count.
         for _ in 0..=elements {
             end = listpack::skip(pack, end);
         }
         Some(Self { id, flags, start: at, body, pairs, end })
     }
 
-    /// Where the entry starts that ends at `end`.
+    /// Returns the offset of the entry that ends at `end`.
     pub fn start_before(pack: &[u8], end: usize) -> usize {
         let mut at = listpack::previous(pack, end);
         let (elements, _) = listpack::read_int(pack, at);
@@ -236,7 +238,7 @@ impl RawEntry {
         self.flags & FLAG_DELETED != 0
     }
 
-    /// Names and values.
+    /// Iterates over the entry's field names and values.
     pub fn fields<'a>(&self, pack: &'a [u8], head: Head) -> Fields<'a> {
         let elements = |at, left| Elements { pack, at, left };
         if self.flags & FLAG_SAME_NAMES != 0 {
@@ -290,7 +292,7 @@ mod tests {
         let block = sample();
         assert_eq!(texts(&block), ["10-1 a 1 b x", "11-1 a 2 b y", "12-1 b 3 a z", "13-1 a 4"]);
         assert_eq!(block.last_id(StreamId::new(10, 5)), StreamId::new(13, 1));
-        // The second entry takes its three numbers, its two values and its count.
+        // The second entry stores only its flags, two ID deltas, two values and its element count.
         let pack = block.bytes();
         let first = block.head().entries(pack);
         let second = RawEntry::read(pack, StreamId::new(10, 5), block.head(), first).unwrap().end;

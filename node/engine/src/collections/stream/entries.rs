@@ -1,4 +1,4 @@
-//! Walking over entries, in both directions.
+//! Forward and backward iteration over stream entries.
 
 use std::collections::btree_map::Range;
 
@@ -8,25 +8,26 @@ use super::fields::Fields;
 use super::log::Log;
 use crate::collections::listpack;
 
-/// An entry.
+/// A stream entry.
 #[derive(Clone, Debug)]
 pub struct Entry<'a> {
     pub id: StreamId,
     pub fields: Fields<'a>,
 }
 
-/// The entries of a range of ids, without the deleted ones.
+/// Iterator over the live entries in a range of IDs.
 #[derive(Clone, Debug)]
 pub struct Entries<'a> {
-    /// The blocks that were not reached yet.
+    /// The blocks that have not been visited yet.
     blocks: Range<'a, StreamId, Block>,
     start: StreamId,
     end: StreamId,
     backward: bool,
-    /// The block's own id, its bytes and head, and where in it the next entry starts (backward: where it ends).
+    /// The current block's master ID, bytes and header. `at` is the offset where the next entry starts, or
+    /// where it ends when iterating backward.
     block: Option<(StreamId, &'a [u8], Head)>,
     at: usize,
-    /// Backward: where the block's first entry is.
+    /// Offset of the current block's first entry, where backward iteration stops.
     first: usize,
 }
 
@@ -43,15 +44,15 @@ impl<'a> Entries<'a> {
 
     #[inline]
     fn new(log: &'a Log, start: StreamId, end: StreamId, backward: bool) -> Self {
-        // An empty range is one that ends before it starts; the map does not take such.
+        // `BTreeMap::range` panics if the start is greater than the end, so substitute a valid range.
         let (from, to) = if start <= end { (start, end) } else { (StreamId::MAX, StreamId::MAX) };
-        // The block that `start` would be in has an id up to it.
+        // `start` can only be in the last block whose master ID is not greater than it.
         let from = log.blocks.range(..=from).next_back().map_or(from, |(own_id, _)| *own_id);
         let blocks = log.blocks.range(from..=to);
         Self { blocks, start, end, backward, block: None, at: 0, first: 0 }
     }
 
-    /// The next entry in its block, and the block.
+    /// Returns the next live entry in the range, with its block's bytes and header.
     #[inline]
     fn next_raw(&mut self) -> Option<(RawEntry, &'a [u8], Head)> {
         loop {
@@ -83,7 +84,7 @@ impl<'a> Entries<'a> {
         self.block
     }
 
-    /// One entry on in the block, deleted or not; `None` at its end.
+    /// Advances by one entry in the block, including tombstones. Returns `None` at the end of the block.
     #[inline]
     fn step(&mut self, own_id: StreamId, pack: &'a [u8], head: Head) -> Option<RawEntry> {
         if !self.backward {
@@ -98,13 +99,13 @@ impl<'a> Entries<'a> {
         RawEntry::read(pack, own_id, head, self.at)
     }
 
-    /// Let there be no more entries.
+    /// Exhausts the iterator.
     fn finish(&mut self) {
         self.block = None;
         self.blocks = Range::default();
     }
 
-    /// Where in its block the next entry is.
+    /// Advances to the next entry and returns its offset in its block.
     pub(super) fn next_position(&mut self) -> Option<usize> {
         self.next_raw().map(|(entry, ..)| entry.start)
     }

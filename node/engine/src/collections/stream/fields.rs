@@ -1,8 +1,8 @@
-//! The fields of an entry, as they are read.
+//! Iteration over the fields of a stream entry.
 
 use crate::collections::listpack::{self, Element};
 
-/// Elements of a listpack that follow one another.
+/// Iterator over a fixed number of consecutive listpack elements.
 #[derive(Clone, Debug)]
 pub(super) struct Elements<'a> {
     pub pack: &'a [u8],
@@ -28,10 +28,11 @@ impl<'a> Iterator for Elements<'a> {
 
 impl ExactSizeIterator for Elements<'_> {}
 
-/// The fields of an entry: names and values, in the order in which they were given.
+/// Iterator over an entry's field names and values, in insertion order.
 #[derive(Clone, Debug)]
 pub struct Fields<'a> {
-    /// The names, when the entry shares its block's; else they stand before the values.
+    /// The names in the block header, if the entry shares them. Otherwise `values` alternates names and
+    /// values.
     pub(super) names: Option<Elements<'a>>,
     pub(super) values: Elements<'a>,
 }

@@ -1,4 +1,4 @@
-//! Consumer groups: who has got which entries and has not acknowledged them.
+//! Consumer groups and their pending entries lists (PELs), which track delivered but unacknowledged entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
@@ -7,22 +7,24 @@ use std::sync::Arc;
 use super::StreamId;
 use super::log::Log;
 
-/// What an ordered map or set takes for a member beside the member itself: its nodes are little more than half full.
+/// Estimates the memory that a B-tree uses per item of `member` bytes. Its nodes are typically just over half
+/// full.
 const fn ordered_bytes(member: usize) -> usize {
     member * 5 / 3
 }
 
-/// As many deliveries as are counted: an entry with so many is one that consumers can't deal with.
+/// The value at which the delivery count saturates. It marks an entry that consumers cannot process (a poison
+/// message).
 pub const DELIVERIES_MAX: u64 = i64::MAX as u64;
 
-/// A consumer of a group, for as long as it is not removed.
+/// A handle to a consumer in a group. It is valid until the consumer is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConsumerKey(u32);
 
-/// Whose a pending entry is.
+/// The owner of a pending entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
-    /// Nobody's: it was given back. Those that were given back earlier have lower places.
+    /// The entry was released and has no owner. `place` increases in order of release.
     Nobody { place: u64 },
     Consumer {
         key: ConsumerKey,
@@ -31,16 +33,16 @@ pub enum Holder {
     },
 }
 
-/// An entry that was delivered and not acknowledged.
+/// A pending entry: delivered but not yet acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pending {
     pub holder: Holder,
-    /// How often it was delivered.
+    /// The delivery count.
     pub deliveries: u64,
 }
 
 impl Pending {
-    /// Who has it, if anybody.
+    /// Returns the owning consumer, or `None` if the entry was released.
     pub fn consumer(&self) -> Option<ConsumerKey> {
         match self.holder {
             Holder::Nobody { .. } => None,
@@ -48,7 +50,7 @@ impl Pending {
         }
     }
 
-    /// Unix time in milliseconds of the last delivery; 0 if it was given back.
+    /// Returns the Unix time in milliseconds of the last delivery, or 0 if the entry was released.
     pub fn delivered_ms(&self) -> i64 {
         match self.holder {
             Holder::Nobody { .. } => 0,
@@ -56,13 +58,14 @@ impl Pending {
         }
     }
 
-    /// Whether its last delivery is so long ago; what was given back has no time to be waited for.
+    /// Returns true if the entry has been idle for at least `min_idle_ms`. A released entry always counts as
+    /// idle.
     pub fn is_idle(&self, now_ms: i64, min_idle_ms: i64) -> bool {
         let idle_ms = now_ms.wrapping_sub(self.delivered_ms());
         min_idle_ms <= 0 || self.consumer().is_none() || idle_ms >= min_idle_ms
     }
 
-    /// Where it stands among those that consumers may claim: what was given back first, then by the last delivery.
+    /// Returns the sort key for claiming: released entries first, then by last delivery time.
     fn rank(&self, id: StreamId) -> Rank {
         match self.holder {
             Holder::Nobody { place } => (false, place as i64, id),
@@ -71,69 +74,69 @@ impl Pending {
     }
 }
 
-/// Whether it has a consumer, the place or the time, and the id.
+/// The sort key for claiming: whether the entry has an owner, its release sequence number or delivery time,
+/// and its ID.
 type Rank = (bool, i64, StreamId);
 
-/// One consumer.
+/// A consumer in a group.
 #[derive(Clone, Debug)]
 pub struct Consumer {
     name: Arc<[u8]>,
-    /// Unix time in milliseconds when it last asked for something.
+    /// Unix time in milliseconds of the last attempted read or claim.
     pub seen_ms: i64,
-    /// When it last got something.
+    /// Unix time in milliseconds of the last successful read or claim.
     pub active_ms: Option<i64>,
     pending: BTreeSet<StreamId>,
 }
 
 impl Consumer {
-    /// The name.
     pub fn name(&self) -> &[u8] {
         &self.name
     }
 
-    /// Number of entries that it has not acknowledged.
+    /// Returns the number of entries in the consumer's PEL.
     pub fn pending_count(&self) -> usize {
         self.pending.len()
     }
 
-    /// The ids of these entries, in order.
+    /// Iterates in order over the consumer's pending IDs in `range`.
     pub fn pending(&self, range: impl RangeBounds<StreamId>) -> impl Iterator<Item = StreamId> {
         self.pending.range(range).copied()
     }
 }
 
-/// What XCLAIM and XAUTOCLAIM do to an entry.
+/// The changes that XCLAIM or XAUTOCLAIM applies to a pending entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
     pub consumer: ConsumerKey,
-    /// The time of delivery that it gets.
+    /// The new delivery time.
     pub delivered_ms: i64,
-    /// The number of deliveries that it gets; without one it is counted on.
+    /// The new delivery count. If `None`, the count is incremented unless `silent` is set.
     pub deliveries: Option<u64>,
-    /// The claim counts as no delivery.
+    /// Whether to leave the delivery count unchanged, as with `JUSTID`.
     pub silent: bool,
 }
 
 /// A consumer group.
 #[derive(Clone, Debug)]
 pub struct Group {
-    /// The last entry that was delivered as new.
+    /// The ID of the last entry that was delivered as new.
     pub last_id: StreamId,
-    /// How many of all entries there ever were lie up to `last_id`, if that is known.
+    /// The number of entries ever added up to and including `last_id`, if known.
     pub entries_read: Option<u64>,
     pending: BTreeMap<StreamId, Pending>,
-    /// The same by rank, once somebody has asked for those that are idle.
+    /// An index of `pending` in claim order, built on the first query for idle entries.
     by_rank: Option<BTreeSet<Rank>>,
-    /// How many of them were given back, and the place of the next one.
+    /// The number of released entries, and the sequence number for the next release.
     released: usize,
     next_place: u64,
-    /// By number; those of removed consumers are free.
+    /// Indexed by `ConsumerKey`. A removed consumer leaves a free slot.
     consumers: Vec<Option<Consumer>>,
     names: BTreeMap<Arc<[u8]>, ConsumerKey>,
 }
 
 impl Group {
-    /// A group without consumers that has got everything up to `last_id`.
+    /// Creates a group with no consumers whose last delivered ID is `last_id`.
     pub fn new(last_id: StreamId, entries_read: Option<u64>) -> Self {
         Self {
             last_id,
@@ -147,12 +150,12 @@ impl Group {
         }
     }
 
-    /// The consumer of this name.
+    /// Looks up a consumer by name.
     pub fn find(&self, name: &[u8]) -> Option<ConsumerKey> {
         self.names.get(name).copied()
     }
 
-    /// Add a consumer, whose name is new.
+    /// Adds a consumer. The name must not be in use.
     pub fn add_consumer(&mut self, name: &[u8], now_ms: i64) -> ConsumerKey {
         let name: Arc<[u8]> = name.into();
         let consumer =
@@ -168,7 +171,7 @@ impl Group {
         key
     }
 
-    /// Remove a consumer and what it has not acknowledged; returns how many entries these were.
+    /// Removes a consumer and its pending entries. Returns the number of pending entries removed.
     pub fn remove_consumer(&mut self, key: ConsumerKey) -> usize {
         let consumer = self.consumers[key.0 as usize].take().expect("a key is dropped with its consumer");
         self.names.remove(&consumer.name);
@@ -182,37 +185,37 @@ impl Group {
         consumer.pending.len()
     }
 
-    /// A consumer; its key is of this group and the consumer was not removed.
+    /// Returns a consumer. `key` must belong to a current consumer of this group.
     pub fn consumer(&self, key: ConsumerKey) -> &Consumer {
         self.consumers[key.0 as usize].as_ref().expect("a key is dropped with its consumer")
     }
 
-    /// The same, to be changed.
+    /// Mutable version of [`consumer`](Self::consumer).
     pub fn consumer_mut(&mut self, key: ConsumerKey) -> &mut Consumer {
         self.consumers[key.0 as usize].as_mut().expect("a key is dropped with its consumer")
     }
 
-    /// All consumers in the order of their names.
+    /// Iterates over all consumers in name order.
     pub fn consumers(&self) -> impl ExactSizeIterator<Item = &Consumer> {
         self.names.values().map(|key| self.consumer(*key))
     }
 
-    /// Number of entries that were delivered and not acknowledged.
+    /// Returns the number of entries in the group's PEL.
     pub fn pending_count(&self) -> usize {
         self.pending.len()
     }
 
-    /// Number of those that were given back.
+    /// Returns the number of pending entries that were released.
     pub fn released_count(&self) -> usize {
         self.released
     }
 
-    /// One of these entries.
+    /// Returns the pending entry with this ID.
     pub fn pending(&self, id: StreamId) -> Option<Pending> {
         self.pending.get(&id).copied()
     }
 
-    /// These entries, in the order of their ids.
+    /// Iterates over the pending entries in `range`, in ID order.
     pub fn pending_range(
         &self,
         range: impl RangeBounds<StreamId>,
@@ -220,7 +223,7 @@ impl Group {
         self.pending.range(range).map(|(id, pending)| (*id, pending))
     }
 
-    /// Note that a new entry has been read: it is the last one now.
+    /// Records that the group has read a new entry, advancing `last_id` and `entries_read`.
     pub fn note_read(&mut self, log: &Log, id: StreamId) {
         if id <= self.last_id {
             return;
@@ -232,7 +235,7 @@ impl Group {
         self.last_id = id;
     }
 
-    /// How many entries the group has not got yet, if that is known.
+    /// Returns the number of entries not yet delivered to the group, if known.
     pub fn lag(&self, log: &Log) -> Option<u64> {
         if log.entries_added == 0 {
             return Some(0);
@@ -248,13 +251,13 @@ impl Group {
         log.may_have_gaps(self.last_id, StreamId::MAX)
     }
 
-    /// Give an entry to a consumer as if for the first time, whichever had it.
+    /// Assigns an entry to `consumer` with a delivery count of 1, replacing any previous owner.
     pub fn deliver(&mut self, id: StreamId, consumer: ConsumerKey, now_ms: i64) {
         let holder = Holder::Consumer { key: consumer, delivered_ms: now_ms };
         self.put(id, Pending { holder, deliveries: 1 });
     }
 
-    /// Count another delivery of an entry to the consumer that has it.
+    /// Records a redelivery of an entry to its current owner.
     pub fn deliver_again(&mut self, id: StreamId, now_ms: i64) {
         if let Some(Pending { holder: Holder::Consumer { key, .. }, deliveries }) = self.pending(id) {
             let holder = Holder::Consumer { key, delivered_ms: now_ms };
@@ -262,7 +265,7 @@ impl Group {
         }
     }
 
-    /// Give an entry to a consumer, whether or not another had it.
+    /// Assigns an entry to the claiming consumer, replacing any previous owner.
     pub fn claim(&mut self, id: StreamId, claim: Claim) {
         let Claim { consumer, delivered_ms, deliveries, silent } = claim;
         let before = self.pending(id).map_or(1, |pending| pending.deliveries);
@@ -271,15 +274,15 @@ impl Group {
         self.put(id, Pending { holder, deliveries: deliveries.unwrap_or(counted) });
     }
 
-    /// Take an entry from who has it and give it to nobody: it stays pending, and whoever claims entries gets it next. One that
-    /// is not pending becomes so.
+    /// Releases an entry from its owner. It stays pending, and is claimed before any entry that has an owner.
+    /// An entry that is not pending is added to the PEL.
     pub fn release(&mut self, id: StreamId, deliveries: u64) {
         let place = self.next_place;
         self.next_place += 1;
         self.put(id, Pending { holder: Holder::Nobody { place }, deliveries });
     }
 
-    /// The entries that were given back, in that order.
+    /// Returns the IDs and delivery counts of the released entries, in order of release.
     pub fn released(&self) -> Vec<(StreamId, u64)> {
         let ids = self.pending.iter().filter(|(_, pending)| pending.consumer().is_none());
         let mut released: Vec<_> = ids.map(|(id, pending)| (pending.rank(*id), pending.deliveries)).collect();
@@ -287,7 +290,7 @@ impl Group {
         released.into_iter().map(|((.., id), deliveries)| (id, deliveries)).collect()
     }
 
-    /// The pending entries in the order in which they may be claimed: what was given back, then the longest idle.
+    /// Iterates over the pending entries in claim order: released entries first, then the longest idle.
     pub fn by_idleness(&mut self) -> impl Iterator<Item = (StreamId, Pending)> {
         let pending = &self.pending;
         let ranks = || pending.iter().map(|(id, pending)| pending.rank(*id)).collect();
@@ -295,7 +298,7 @@ impl Group {
         by_rank.iter().filter_map(|(.., id)| Some((*id, *pending.get(id)?)))
     }
 
-    /// Set what is known of a pending entry.
+    /// Inserts or updates a pending entry, and keeps the claim index and the consumers' PELs consistent.
     fn put(&mut self, id: StreamId, new: Pending) {
         let old = self.pending.insert(id, new);
         if let Some(by_rank) = &mut self.by_rank {
@@ -317,7 +320,8 @@ impl Group {
         }
     }
 
-    /// Forget who had an entry, if it was pending.
+    /// Removes an entry from its previous owner's PEL, or from the count of released entries. `had` is `None`
+    /// if the entry was not pending.
     fn lose(&mut self, id: StreamId, had: Option<Option<ConsumerKey>>) {
         match had {
             Some(Some(consumer)) => {
@@ -328,12 +332,12 @@ impl Group {
         }
     }
 
-    /// Whether the group has yet to get an entry, or to acknowledge it.
+    /// Returns true if the entry is undelivered or unacknowledged in this group.
     pub fn needs(&self, id: StreamId) -> bool {
         id > self.last_id || self.pending.contains_key(&id)
     }
 
-    /// Forget that an entry was delivered; false if it was not, or was acknowledged.
+    /// Removes an entry from the PEL. Returns false if it was not pending.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
         let Some(pending) = self.pending.remove(&id) else { return false };
         if let Some(by_rank) = &mut self.by_rank {
@@ -343,7 +347,7 @@ impl Group {
         true
     }
 
-    /// Bytes of memory that the group takes. Looks at each consumer.
+    /// Returns the estimated memory usage in bytes. Visits every consumer.
     pub(super) fn memory_bytes(&self) -> usize {
         let consumers: usize = self
             .consumers()
@@ -362,7 +366,8 @@ impl Group {
             + self.pending.len() * ordered_bytes(size_of::<StreamId>() + size_of::<Pending>())
     }
 
-    /// Forget up to `budget` entries; true when none are left. The group is of no use afterwards.
+    /// Frees up to `budget` pending entries. Returns true when all are freed. After the first call, the group
+    /// must not be used for anything else.
     pub(super) fn free_step(&mut self, budget: &mut usize) -> bool {
         while *budget > 0 && self.pending.pop_first().is_some() {
             *budget -= 1;
@@ -383,13 +388,13 @@ impl Group {
     }
 }
 
-/// One delivery more than so many, of which there are no more than a signed number holds.
+/// Increments a delivery count, saturating at `DELIVERIES_MAX`.
 fn one_more(deliveries: u64) -> u64 {
     if deliveries == DELIVERIES_MAX { deliveries } else { deliveries.wrapping_add(1) }
 }
 
 impl Log {
-    /// How many of all entries there ever were lie up to an id, if that can be known.
+    /// Returns the number of entries ever added up to and including `id`, if it can be determined.
     pub fn position_of(&self, id: StreamId) -> Option<u64> {
         if self.entries_added == 0 {
             return Some(0);

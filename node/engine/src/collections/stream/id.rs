@@ -1,4 +1,4 @@
-//! Ids of stream entries.
+//! Stream entry IDs.
 
 use std::fmt;
 
@@ -6,27 +6,27 @@ use itoa::Buffer;
 
 use crate::resp::parse_i64;
 
-/// An entry's id: a Unix time in milliseconds, and a number among the entries of that millisecond.
+/// A stream entry ID: a Unix time in milliseconds and a sequence number within that millisecond.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId {
     pub ms: u64,
     pub seq: u64,
 }
 
-/// The longest id in decimal digits, as `ms-seq`.
+/// Maximum length of an ID formatted as `ms-seq`.
 pub const ID_TEXT_BYTES_MAX: usize = 41;
 
-/// Longer texts are no ids, whatever their digits.
+/// Longer input is rejected, regardless of its content.
 const PARSED_BYTES_MAX: usize = 127;
 
-/// An id as a client wrote it.
+/// An ID argument, which may be incomplete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParsedId {
     /// `ms-seq`.
     Whole(StreamId),
     /// `ms` alone.
     Time(u64),
-    /// `ms-*`: the server finds the number.
+    /// `ms-*`: the server assigns the sequence number.
     AnyInTime(u64),
 }
 
@@ -38,7 +38,7 @@ impl StreamId {
         Self { ms, seq }
     }
 
-    /// The id right after this one; `None` after the last possible one.
+    /// Returns the next ID, or `None` for the maximum ID.
     pub fn next(self) -> Option<Self> {
         match self.seq.checked_add(1) {
             Some(seq) => Some(Self { seq, ..self }),
@@ -46,7 +46,7 @@ impl StreamId {
         }
     }
 
-    /// The id right before this one; `None` before 0-0.
+    /// Returns the previous ID, or `None` for 0-0.
     pub fn previous(self) -> Option<Self> {
         match self.seq.checked_sub(1) {
             Some(seq) => Some(Self { seq, ..self }),
@@ -54,12 +54,12 @@ impl StreamId {
         }
     }
 
-    /// Both numbers with their highest bytes first, so that ids compare as their bytes do.
+    /// Returns the big-endian encoding, which sorts in the same order as the IDs.
     pub fn to_bytes(self) -> [u8; 16] {
         (u128::from(self.ms) << 64 | u128::from(self.seq)).to_be_bytes()
     }
 
-    /// Write the id as `ms-seq`; returns the text, which lies in `buffer`.
+    /// Formats the ID as `ms-seq` into `buffer` and returns the written part.
     #[inline]
     pub fn write(self, buffer: &mut [u8; ID_TEXT_BYTES_MAX]) -> &[u8] {
         let (mut ms, mut seq) = (Buffer::new(), Buffer::new());
@@ -79,9 +79,10 @@ impl fmt::Display for StreamId {
 }
 
 impl ParsedId {
-    /// Read an id in the forms that Redis takes; `None` if it is in none of them.
+    /// Parses an ID in any form that Redis accepts. Returns `None` for invalid input.
     ///
-    /// As C functions read them, a zero byte ends the text, and a number may have spaces, a sign and zeros in front.
+    /// As in Redis's C parser, a NUL byte ends the input, and a number may have leading whitespace, a sign
+    /// and leading zeros.
     pub fn parse(text: &[u8]) -> Option<Self> {
         if text.len() > PARSED_BYTES_MAX {
             return None;
@@ -97,7 +98,8 @@ impl ParsedId {
         }
     }
 
-    /// The id, with this number if the client gave none; `None` for `ms-*`.
+    /// Returns the ID, using `missing` as the sequence number if the client omitted it. Returns `None` for
+    /// `ms-*`.
     pub fn with_seq(self, missing: u64) -> Option<StreamId> {
         match self {
             Self::Whole(id) => Some(id),
@@ -107,7 +109,7 @@ impl ParsedId {
     }
 }
 
-/// A number as `strtoull` reads it, with the difference that a canonical negative one is refused.
+/// Parses a number like `strtoull`, except that a canonical negative integer is rejected.
 fn parse_unsigned(text: &[u8]) -> Option<u64> {
     if parse_i64(text).is_some_and(|value| value < 0) {
         return None;

@@ -1,4 +1,4 @@
-//! The entries of a stream.
+//! The log of a stream's entries.
 
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
@@ -8,52 +8,52 @@ use super::block::Block;
 use super::entries::Entries;
 use super::radix;
 
-/// Blocks are limited to this also when they are not limited.
+/// Hard limit on the block size. It applies even if no limit is configured.
 const BLOCK_BYTES_MAX: usize = 1 << 30;
 
-/// What the ordered index takes for each block, beside the block: most of its nodes are little more than half full.
+/// Estimated B-tree memory per block, excluding the listpack. Most B-tree nodes are just over half full.
 const INDEX_BYTES_PER_BLOCK: usize = (size_of::<StreamId>() + size_of::<Block>()) * 5 / 3;
 
-/// Blocks that defragmentation looks at in a row.
+/// Number of blocks that one defragmentation step examines.
 const BLOCKS_PER_STEP: usize = 64;
 
-/// When a new block is begun.
+/// The limits at which a new block is started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockLimits {
-    /// Bytes of a block and of what is to be added; 0: no limit.
+    /// Limit on the size of a block plus the new entry's strings. 0 means unlimited.
     pub bytes: usize,
-    /// Entries, deleted ones included; 0: no limit.
+    /// Maximum number of entries, including tombstones. 0 means unlimited.
     pub entries: u64,
 }
 
-/// Why an entry can't be added.
+/// The reason why an entry cannot be appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendError {
-    /// The id is not above all ids that there ever were.
+    /// The ID is not greater than the stream's last ID.
     NotAbove,
-    /// The strings are longer than a block can be.
+    /// The entry's fields and values exceed the maximum block size.
     TooLarge,
 }
 
-/// Entries by id, in blocks.
+/// A stream's entries in ID order, stored in blocks.
 #[derive(Debug, Default)]
 pub struct Log {
-    /// By the id of the first entry that the block had.
+    /// Keyed by master ID: the ID of the first entry that was added to the block.
     pub(super) blocks: BTreeMap<StreamId, Block>,
     pub(super) len: u64,
     pub(super) first_id: StreamId,
-    /// The highest id that was given out or set.
+    /// The highest ID that was ever assigned or set.
     pub last_id: StreamId,
-    /// The highest id among entries that were deleted one by one.
+    /// The highest ID that was deleted individually, as opposed to trimmed.
     pub max_deleted_id: StreamId,
-    /// Entries that were ever added.
+    /// Number of entries ever added.
     pub entries_added: u64,
     /// Bytes allocated for blocks.
     pub(super) block_bytes: usize,
 }
 
 impl Log {
-    /// Number of entries.
+    /// Returns the number of live entries.
     #[inline]
     pub fn len(&self) -> u64 {
         self.len
@@ -64,44 +64,43 @@ impl Log {
         self.len == 0
     }
 
-    /// The id of the first entry; 0-0 if there is none.
+    /// Returns the ID of the first entry, or 0-0 if the log is empty.
     pub fn first_id(&self) -> StreamId {
         self.first_id
     }
 
-    /// Number of blocks.
     pub fn block_count(&self) -> usize {
         self.blocks.len()
     }
 
-    /// The listpacks of blocks, each with the id that those in it count from, in order.
+    /// Iterates in order over the master IDs and listpacks of the blocks in `range`.
     pub fn blocks(&self, range: impl RangeBounds<StreamId>) -> impl Iterator<Item = (StreamId, &[u8])> {
         self.blocks.range(range).map(|(id, block)| (*id, block.bytes()))
     }
 
-    /// Number of nodes of a radix tree that holds the ids of all blocks, as XINFO STREAM shows it. Looks at each
-    /// block's id.
+    /// Returns the number of nodes that Redis's radix tree would have for these blocks, for XINFO STREAM.
+    /// Visits every block ID.
     pub fn radix_node_count(&self) -> usize {
         radix::node_count(self.blocks.keys().map(|id| id.to_bytes()))
     }
 
-    /// Bytes of memory that entries and index take.
+    /// Returns the memory usage of the entries and their index in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.block_bytes + self.blocks.len() * INDEX_BYTES_PER_BLOCK
     }
 
-    /// Move blocks out of slabs that are being emptied, from the first that has this id or a later one on. Returns the id of
-    /// the next one, if there is any.
+    /// Moves a batch of blocks out of slabs that are being evacuated, starting with the first block whose
+    /// master ID is at least `from`. Returns the master ID of the next block, if any.
     pub fn relocate(&mut self, from: StreamId) -> Option<StreamId> {
         let mut blocks = self.blocks.range_mut(from..);
         blocks.by_ref().take(BLOCKS_PER_STEP).for_each(|(_, block)| block.relocate());
         blocks.next().map(|(id, _)| *id)
     }
 
-    /// Add an entry. `words` are names and values by turns.
+    /// Appends an entry. `words` alternates field names and values.
     ///
     /// # Errors
-    /// See [`AppendError`]; nothing has changed then.
+    /// See [`AppendError`]. The log is unchanged on error.
     #[inline]
     pub fn append<'w>(
         &mut self,
@@ -145,10 +144,10 @@ impl Log {
         Ok(())
     }
 
-    /// Add a block that was written elsewhere behind all others: a listpack of entries with ids from `own_id` on, of which
-    /// `live` are there and `dead` were deleted. `last_id`, `max_deleted_id` and `entries_added` are left to the caller.
+    /// Appends an already encoded block with the master ID `own_id`, `live` live entries and `dead`
+    /// tombstones. The caller must set `last_id`, `max_deleted_id` and `entries_added`.
     ///
-    /// It has been verified: of what is wrong in it, later commands would panic.
+    /// The caller must have validated the listpack. A corrupt one makes later commands panic.
     pub fn append_block(&mut self, own_id: StreamId, listpack: &[u8], live: u64, dead: u64) {
         let block = Block::of_listpack(listpack, live, dead);
         self.block_bytes += block.allocated_bytes();
@@ -159,24 +158,24 @@ impl Log {
         }
     }
 
-    /// The entries from `start` to `end`, both included, from the first on.
+    /// Iterates over the entries in `start..=end` in ascending order.
     #[inline]
     pub fn range(&self, start: StreamId, end: StreamId) -> Entries<'_> {
         Entries::forward(self, start, end)
     }
 
-    /// The same from the last on.
+    /// Iterates over the entries in `start..=end` in descending order.
     #[inline]
     pub fn range_backward(&self, start: StreamId, end: StreamId) -> Entries<'_> {
         Entries::backward(self, start, end)
     }
 
-    /// Whether there is an entry with this id.
+    /// Returns true if a live entry has this ID.
     pub fn contains(&self, id: StreamId) -> bool {
         self.range(id, id).next().is_some()
     }
 
-    /// Delete an entry; false if there is none with this id.
+    /// Deletes an entry. Returns false if no entry has this ID.
     pub fn delete(&mut self, id: StreamId) -> bool {
         let Some(at) = self.range(id, id).next_position() else { return false };
         let (own_id, block) = self.blocks.range_mut(..=id).next_back().expect("the entry was found in it");
@@ -196,7 +195,7 @@ impl Log {
         true
     }
 
-    /// Whether entries may be missing between `start` and `end`, both included, because they were deleted one by one.
+    /// Returns true if entries in `start..=end` may have been deleted individually.
     pub fn may_have_gaps(&self, start: StreamId, end: StreamId) -> bool {
         self.len > 0 && self.max_deleted_id != StreamId::MIN && (start..=end).contains(&self.max_deleted_id)
     }
@@ -216,13 +215,13 @@ impl Log {
 impl Clone for Log {
     fn clone(&self) -> Self {
         let blocks = self.blocks.clone();
-        // A copied block has no room to spare, other than its original.
+        // Recompute the total, because cloned blocks have no spare capacity.
         let block_bytes = blocks.values().map(Block::allocated_bytes).sum();
         Self { blocks, block_bytes, ..*self }
     }
 }
 
-/// Whether an entry with this many bytes of strings goes into the last block.
+/// Returns true if an entry with `bytes` bytes of fields and values fits in `block`.
 #[inline]
 fn has_room(block: &Block, bytes: usize, limits: BlockLimits) -> bool {
     let bytes_max = match limits.bytes {
@@ -261,7 +260,7 @@ mod tests {
         let append =
             |log: &mut Log, ms| log.append(StreamId::new(ms, 0), [&b"a"[..], b"b"].into_iter(), limits);
         (1..=400).for_each(|ms| append(&mut log, ms).unwrap());
-        // The number of deleted entries takes more bytes from 128 on.
+        // From 128 on, the count of deleted entries needs a longer encoding.
         (1..=200).for_each(|ms| assert!(log.delete(StreamId::new(ms, 0))));
         let mut read = Log { last_id: log.last_id, ..Log::default() };
         for (own_id, block) in &log.blocks {

@@ -1,4 +1,4 @@
-//! Streams: a log of entries, and consumer groups that read it.
+//! The stream data type: a log of entries and the consumer groups that read it.
 
 mod block;
 mod entries;
@@ -25,12 +25,13 @@ pub use producers::{Memory, Producers};
 pub use references::{References, StreamTrimmed};
 pub use trim::{Bound, Trim, Trimmed};
 
-/// A stream: its log and its groups, apart, as reading for a group looks at the one and changes the other.
+/// A stream. The log and the groups are separate fields, so that a group read can borrow the log while it
+/// modifies the group.
 #[derive(Clone, Debug, Default)]
 pub struct Stream {
     pub log: Log,
     pub groups: Groups,
-    /// Who has added what, if a producer has said so.
+    /// Deduplication state for idempotent producers. `None` until the feature is used.
     pub producers: Option<Box<Producers>>,
 }
 
@@ -39,7 +40,6 @@ pub struct Stream {
 pub struct Groups(BTreeMap<Box<[u8]>, Group>);
 
 impl Groups {
-    /// Number of groups.
     pub fn len(&self) -> usize {
         self.0.len()
     }
@@ -49,17 +49,17 @@ impl Groups {
         self.0.is_empty()
     }
 
-    /// The group of this name.
+    /// Returns the group called `name`.
     pub fn get(&self, name: &[u8]) -> Option<&Group> {
         self.0.get(name)
     }
 
-    /// The same, to be changed.
+    /// Returns the group called `name`, mutably.
     pub fn get_mut(&mut self, name: &[u8]) -> Option<&mut Group> {
         self.0.get_mut(name)
     }
 
-    /// Add a group; false if there is one of this name.
+    /// Adds a group. Returns false if the name is already in use.
     pub fn add(&mut self, name: &[u8], group: Group) -> bool {
         match self.0.entry(name.into()) {
             MapEntry::Occupied(_) => false,
@@ -70,61 +70,61 @@ impl Groups {
         }
     }
 
-    /// Take a group out.
+    /// Removes and returns a group.
     pub fn remove(&mut self, name: &[u8]) -> Option<Group> {
         self.0.remove(name)
     }
 
-    /// All groups in the order of their names, to be changed.
+    /// Iterates mutably over all groups in name order.
     pub fn iter_mut(&mut self) -> impl ExactSizeIterator<Item = (&[u8], &mut Group)> {
         self.0.iter_mut().map(|(name, group)| (&**name, group))
     }
 
-    /// All groups in the order of their names.
+    /// Iterates over all groups in name order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&[u8], &Group)> {
         self.0.iter().map(|(name, group)| (&**name, group))
     }
 }
 
 impl Stream {
-    /// A stream without entries.
+    /// Creates an empty stream.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// What is left of a log after trimming, to be freed in slices.
+    /// Wraps blocks that were trimmed from a log, so that they can be freed incrementally.
     pub fn of_log(log: Log) -> Self {
         Self { log, ..Self::default() }
     }
 
-    /// A group that was taken out, to be freed in slices.
+    /// Wraps a removed group, so that it can be freed incrementally.
     pub fn of_group(group: Group) -> Self {
         let mut groups = Groups::default();
         groups.add(b"", group);
         Self { groups, ..Self::default() }
     }
 
-    /// Number of entries, and of those that groups have pending: what there is to be freed.
+    /// Returns the number of items to free: entries, pending entries and tracked idempotent IDs.
     pub fn len(&self) -> usize {
         let pending: usize = self.groups.iter().map(|(_, group)| group.pending_count()).sum();
         let known = self.producers.as_ref().map_or(0, |producers| producers.entries_len());
         self.log.len() as usize + pending + known
     }
 
-    /// Whether there is neither.
+    /// Returns true if there is nothing to free.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Bytes of memory that the stream takes. Looks at each consumer.
+    /// Returns the memory usage in bytes. Visits every consumer.
     pub fn memory_bytes(&self) -> usize {
         let groups: usize = self.groups.iter().map(|(name, group)| name.len() + group.memory_bytes()).sum();
         let producers = self.producers.as_ref().map_or(0, |producers| producers.memory_bytes());
         size_of::<Self>() + self.log.memory_bytes() + groups + producers
     }
 
-    /// Free up to about `budget` entries and pending entries; true when nothing is left. The stream is of no use
-    /// afterwards.
+    /// Frees about `budget` entries and pending entries. Returns true when everything is freed. After the
+    /// first call, the stream must not be used for anything else.
     pub fn free_step(&mut self, mut budget: usize) -> bool {
         let mut done = self.log.free_step(&mut budget);
         while done && let Some(mut group) = self.groups.0.first_entry() {

@@ -1,10 +1,10 @@
-//! The bytes of a block of a stream.
+//! Storage for the listpack of a stream block.
 
 use crate::collections::listpack::{self, Listpack};
 use crate::memory::SlabBytes;
 
-/// A listpack, open as long as entries are added to it. Afterwards it lies in a slab, so that a stream that is deleted gives
-/// its memory back.
+/// A block's listpack. While entries are being appended, it is a growable buffer. Once sealed, it is stored
+/// in a slab, so that deleting the stream returns the memory to the OS.
 #[derive(Clone, Debug)]
 pub(super) enum Pack {
     Open(Listpack),
@@ -12,7 +12,7 @@ pub(super) enum Pack {
 }
 
 impl Pack {
-    /// All bytes of the listpack.
+    /// Returns the encoded listpack.
     #[inline]
     pub fn bytes(&self) -> &[u8] {
         match self {
@@ -21,7 +21,7 @@ impl Pack {
         }
     }
 
-    /// Bytes of memory allocated for them.
+    /// Returns the allocated size in bytes.
     pub fn allocated_bytes(&self) -> usize {
         match self {
             Self::Open(pack) => pack.allocated_bytes(),
@@ -29,21 +29,21 @@ impl Pack {
         }
     }
 
-    /// Take no more memory than is needed: nothing will be added soon.
+    /// Moves the listpack into a slab without spare capacity, once no more appends are expected.
     pub fn seal(&mut self) {
         if let Self::Open(pack) = self {
             *self = Self::Sealed(SlabBytes::copy_of(pack.bytes()));
         }
     }
 
-    /// Lie elsewhere from now on, if it is in a slab that is being emptied.
+    /// Moves the listpack if its slab is being evacuated.
     pub fn relocate(&mut self) {
         if let Self::Sealed(bytes) = self {
             bytes.relocate();
         }
     }
 
-    /// The listpack, to be added to.
+    /// Returns the listpack for appending, unsealing it if necessary.
     #[inline]
     pub fn open(&mut self) -> &mut Listpack {
         if let Self::Sealed(bytes) = self {
@@ -55,7 +55,7 @@ impl Pack {
         }
     }
 
-    /// Replace the integer at `at` by another.
+    /// Replaces the integer at offset `at`.
     pub fn set_int(&mut self, at: usize, value: i64) {
         match self {
             Self::Open(pack) => pack.set_int(at, value),

@@ -1,5 +1,5 @@
-//! Who has added which entry: a producer that sends an entry again, because it never got the reply, is given the id that the
-//! entry has already.
+//! Deduplication for idempotent producers. If a producer resends an entry because it never received the
+//! reply, it gets the ID of the existing entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::StreamId;
 
-/// How long a producer's own ids are known, and how many of each producer.
+/// How long idempotent IDs are retained, and the maximum number per producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Memory {
     pub duration_s: u64,
@@ -20,38 +20,40 @@ impl Default for Memory {
     }
 }
 
-/// The entries of one producer.
+/// The tracked idempotent IDs of one producer.
 #[derive(Clone, Debug, Default)]
 struct Producer {
     entries: BTreeMap<Box<[u8]>, StreamId>,
-    /// The same by the ids that the stream has given them, which grow with the time.
+    /// The reverse of `entries`, keyed by stream ID and therefore ordered by age.
     names: BTreeMap<StreamId, Box<[u8]>>,
 }
 
-/// All producers of a stream.
+/// The deduplication state of all producers of a stream.
 #[derive(Clone, Debug, Default)]
 pub struct Producers {
     pub memory: Memory,
     by_name: BTreeMap<Arc<[u8]>, Producer>,
-    /// All entries that are known, with their producers: what is too old is found without a look at each producer.
+    /// All tracked entries and their producers, oldest first, so that expiry does not have to visit every
+    /// producer.
     by_age: BTreeSet<(StreamId, Arc<[u8]>)>,
-    /// How many entries were ever added, and how many were not because they were there.
+    /// The number of entries ever added, and the number of duplicates that were skipped.
     pub added: u64,
     pub duplicates: u64,
 }
 
 impl Producers {
-    /// None yet.
+    /// Creates an empty state with these retention limits.
     pub fn new(memory: Memory) -> Self {
         Self { memory, ..Self::default() }
     }
 
-    /// Number of entries that are remembered.
+    /// Returns the number of tracked entries, including expired ones that have not been removed yet.
     pub fn entries_len(&self) -> usize {
         self.by_age.len()
     }
 
-    /// How many entries are known at a time, and of how many producers. Looks at each.
+    /// Returns the number of unexpired entries at `now_ms` and the number of their producers. Visits every
+    /// such entry.
     pub fn known_at(&self, now_ms: u64) -> (usize, usize) {
         let oldest = StreamId::new(now_ms.saturating_sub(self.duration_ms()), 0);
         let known = self.by_age.range((oldest, Arc::from(&b""[..]))..);
@@ -63,13 +65,14 @@ impl Producers {
         (entries, producers.len())
     }
 
-    /// The entry that a producer has added under its own id.
+    /// Returns the stream ID that `producer` added with the idempotent ID `own_id`, unless it has expired.
     pub fn find(&self, producer: &[u8], own_id: &[u8], now_ms: u64) -> Option<StreamId> {
         let id = self.by_name.get(producer)?.entries.get(own_id)?;
         (id.ms.saturating_add(self.duration_ms()) >= now_ms).then_some(*id)
     }
 
-    /// Remember an entry, and forget what was too old when it was added: that is the same on every node.
+    /// Tracks a new entry and removes expired ones. Expiry uses the timestamp in `id` instead of the clock,
+    /// so it is deterministic across nodes.
     pub fn add(&mut self, producer: &[u8], own_id: &[u8], id: StreamId) {
         self.forget_old(id.ms);
         let name =
@@ -90,8 +93,8 @@ impl Producers {
         }
     }
 
-    /// The entries that are known behind one of them, from the oldest on, each with its producer and the id that this has given
-    /// it.
+    /// Iterates over the tracked entries after the cursor `after`, oldest first. Yields the stream ID, the
+    /// producer and the idempotent ID.
     pub fn known_after(
         &self,
         after: Option<&(StreamId, Arc<[u8]>)>,
@@ -103,7 +106,7 @@ impl Producers {
         })
     }
 
-    /// Set for how long entries are known, and how many. If that changes, all that are known are forgotten, as in Redis.
+    /// Sets the retention limits. As in Redis, changing them clears all tracked entries.
     pub fn set_memory(&mut self, memory: Memory) {
         if self.memory != memory {
             self.memory = memory;
@@ -137,14 +140,14 @@ impl Producers {
         }
     }
 
-    /// Bytes of memory that is taken, about.
+    /// Returns the estimated memory usage in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         let entries = self.by_name.values().flat_map(|known| known.entries.keys());
         let names: usize = entries.map(|own_id| 2 * own_id.len()).sum();
         size_of::<Self>() + names + self.by_age.len() * 160 + self.by_name.len() * 80
     }
 
-    /// Forget up to `budget` entries; true when none are left.
+    /// Frees up to `budget` entries. Returns true when all are freed.
     pub(super) fn free_step(&mut self, budget: &mut usize) -> bool {
         while *budget > 0
             && let Some((id, producer)) = self.by_age.first().cloned()

@@ -1,20 +1,21 @@
-//! The size of Redis's radix tree.
+//! Computes the node count of Redis's radix tree.
 //!
-//! Redis keeps a stream's blocks in a radix tree, and XINFO STREAM shows how many nodes that has. Ours are in another
-//! tree; how many nodes Redis's would have follows from the keys.
+//! Redis stores a stream's blocks in a radix tree, and XINFO STREAM reports its node count. This engine uses
+//! a B-tree instead, and derives the count that Redis would report from the keys.
 
 const KEY_BYTES: usize = 16;
 
-/// Nodes of the tree that holds these keys, which come in order.
+/// Returns the number of nodes in a radix tree of `keys`, which must be sorted.
 ///
-/// Each key has a node at its end; there is a node wherever keys part; and what all keys between two such nodes have
-/// in common, after the byte by which they parted from others, is one more node, if it is not empty.
+/// Each key ends in a leaf node, and each point where keys diverge is a branch node. A non-empty run of
+/// shared bytes between two such nodes, not counting the branch byte, adds one compressed node.
 pub(super) fn node_count(mut keys: impl Iterator<Item = [u8; KEY_BYTES]>) -> usize {
     let Some(mut previous) = keys.next() else { return 1 };
     let mut nodes = 0;
-    // Depths at which the last key parts from others, the root's first.
+    // Depths of the branch nodes on the path to the previous key, starting at the root.
     let mut partings: Vec<usize> = Vec::new();
-    // A node, and what leads to it from the parting above, or from the root.
+    // Count a node, and the compressed node between it and the branch above it (or the root), if there is
+    // one.
     let mut add = |depth: usize, above: Option<usize>| {
         let common = above.map_or(depth, |above| depth - above - 1);
         nodes += 1 + usize::from(common > 0);
@@ -50,13 +51,13 @@ mod tests {
     fn nodes_are_counted_as_the_tree_would_have_them() {
         assert_eq!(count(&[]), 1);
         assert_eq!(count(&[(5, 5)]), 2);
-        // Fifteen bytes in common, a parting, two ends.
+        // A 15-byte common prefix, one branch and two leaves.
         assert_eq!(count(&[(5, 5), (5, 6)]), 4);
-        // Seven bytes, a parting, seven bytes and an end on either side.
+        // A 7-byte prefix and one branch, then seven bytes and a leaf on each side.
         assert_eq!(count(&[(5, 0), (6, 0)]), 6);
-        // The parting of the first two is the last byte, that of the third and them the eighth one.
+        // The first two keys diverge at the last byte, and the third diverges from them at the eighth byte.
         assert_eq!(count(&[(5, 0), (5, 1), (6, 0)]), 1 + 1 + 1 + 1 + 2 + 2);
-        // All part at the first byte.
+        // All keys diverge at the first byte.
         assert_eq!(count(&[(1 << 56, 0), (2 << 56, 0), (3 << 56, 0)]), 1 + 3 * 2);
     }
 }

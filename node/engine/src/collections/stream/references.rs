@@ -1,37 +1,37 @@
-//! Deleting entries with a view to the groups that know them.
+//! Deleting and trimming entries that consumer groups still reference (`KEEPREF`, `DELREF`, `ACKED`).
 
 use super::trim::{Bound, Trim, Trimmed};
 use super::{Stream, StreamId};
 
-/// What is done about groups that have a deleted entry pending.
+/// How deletion treats the references that consumer groups hold to an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum References {
-    /// KEEPREF: nothing.
+    /// `KEEPREF`: leave the entry's ID in the PELs.
     #[default]
     Keep,
-    /// DELREF: they forget it.
+    /// `DELREF`: also remove the entry from all PELs.
     Delete,
-    /// ACKED: an entry that a group has pending, or has not got yet, stays.
+    /// `ACKED`: only delete entries that every group has read and acknowledged.
     Respect,
 }
 
-/// What trimming has done to entries and groups.
+/// The effects of trimming on the log and the consumer groups.
 #[derive(Debug, Default)]
 pub struct StreamTrimmed {
     pub trimmed: Trimmed,
-    /// Entries that groups have forgotten, by the groups' names, in order.
+    /// The removed PEL entries, as ordered pairs of group name and ID.
     pub acknowledged: Vec<(Vec<u8>, StreamId)>,
-    /// Entries that went from behind one that a group needs.
+    /// Entries that were deleted individually because they follow an entry that a group still needs.
     pub deleted: Vec<StreamId>,
 }
 
 impl Stream {
-    /// Whether a group has yet to get an entry, or to acknowledge it.
+    /// Returns true if any group has not yet read or acknowledged the entry.
     pub fn is_needed(&self, id: StreamId) -> bool {
         self.groups.iter().any(|(_, group)| group.needs(id))
     }
 
-    /// Let all groups forget that an entry was delivered; `note` is called with the names of those that did.
+    /// Removes the entry from all PELs. Calls `note` with the name of each group in which it was pending.
     pub fn forget(&mut self, id: StreamId, mut note: impl FnMut(&[u8])) {
         for (name, group) in self.groups.iter_mut() {
             if group.acknowledge(id) {
@@ -40,9 +40,10 @@ impl Stream {
         }
     }
 
-    /// Remove entries from the beginning, as far as `references` allows.
+    /// Trims the oldest entries, as far as `references` allows.
     ///
-    /// As in Redis, an approximate bound is an exact one where groups have a say: what they need keeps blocks from going whole.
+    /// As in Redis, approximate trimming becomes exact with `DELREF` and `ACKED`, because group references
+    /// prevent the removal of entire blocks.
     pub fn trim(&mut self, asked: &Trim, references: References) -> StreamTrimmed {
         let mut done = StreamTrimmed::default();
         if references == References::Keep {
@@ -58,7 +59,8 @@ impl Stream {
         }
         let bound = kept.map_or(Bound::Length(0), Bound::Id);
         done.trimmed = self.log.trim(&Trim { bound, approximate: false, limit: None });
-        // As in Redis, what is trimmed does not count as deleted: the groups that matter have got past it.
+        // As in Redis, trimming does not advance `max_deleted_id`. All groups have already read past these
+        // entries.
         let max_deleted_id = self.log.max_deleted_id;
         for id in &done.deleted {
             self.log.delete(*id);
@@ -67,14 +69,14 @@ impl Stream {
         done
     }
 
-    /// Let groups forget all entries before one, or all that there are.
+    /// Removes the live entries before `kept` from all PELs, or all live entries if `kept` is `None`.
     fn forget_before(&mut self, kept: Option<StreamId>) -> Vec<(Vec<u8>, StreamId)> {
         let log = &self.log;
         let mut forgotten = Vec::new();
         for (name, group) in self.groups.iter_mut() {
             let pending = group.pending_range(..).map(|(id, _)| id);
             let before = pending.take_while(|id| kept.is_none_or(|kept| *id < kept));
-            // One that was deleted earlier is none of those that go now.
+            // Skip entries that were deleted earlier, because this trim does not remove them.
             let gone: Vec<StreamId> = before.filter(|id| log.contains(*id)).collect();
             for id in gone {
                 group.acknowledge(id);
@@ -84,7 +86,7 @@ impl Stream {
         forgotten
     }
 
-    /// The first entry that a group needs, if it lies before `kept`.
+    /// Returns the first entry that a group still needs, if it is before `kept`.
     fn first_needed(&self, kept: Option<StreamId>) -> Option<StreamId> {
         let of_groups = self.groups.iter().flat_map(|(_, group)| {
             let pending = group.pending_range(..).map(|(id, _)| id).find(|id| self.log.contains(*id));
@@ -94,10 +96,10 @@ impl Stream {
         of_groups.min().filter(|first| kept.is_none_or(|kept| *first < kept))
     }
 
-    /// The entries behind the first that a group needs which are to go: those that no group needs, up to the bound, block by
-    /// block as Redis takes them.
+    /// Returns the entries after `first` that are within the trim threshold and that no group needs. Proceeds
+    /// block by block, as Redis does.
     fn unneeded_behind(&self, first: StreamId, asked: &Trim) -> Vec<StreamId> {
-        // All groups have got everything up to here.
+        // Every group has read up to this ID.
         let read = self.groups.iter().map(|(_, group)| group.last_id).min().unwrap_or(StreamId::MAX);
         let (mut removed, mut unneeded) = (0, Vec::new());
         for (own_id, block) in &self.log.blocks {

@@ -1,57 +1,57 @@
-//! Removing entries from a stream's beginning.
+//! Stream trimming: removal of the oldest entries.
 
 use std::collections::BTreeMap;
 
 use super::StreamId;
 use super::log::Log;
 
-/// Up to so many blocks are freed at once; more are split off, to be freed in slices.
+/// Up to this many trimmed blocks are freed immediately. More are detached and freed incrementally.
 const FREED_AT_ONCE_MAX: usize = 32;
 
-/// Which entries are to go.
+/// The trim threshold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bound {
-    /// All but so many.
+    /// `MAXLEN`: keep the newest N entries.
     Length(u64),
-    /// Those with ids below this one.
+    /// `MINID`: remove the entries with a lower ID.
     Id(StreamId),
 }
 
-/// How a stream is to be trimmed.
+/// The parameters of a trim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trim {
     pub bound: Bound,
-    /// Only whole blocks are removed, so more than asked for may stay.
+    /// `~`: remove only entire blocks, so more entries than requested may remain.
     pub approximate: bool,
-    /// No block is removed with which this number of removed entries would be passed.
+    /// `LIMIT`: stop before a block that would take the number of removed entries above this value.
     pub limit: Option<u64>,
 }
 
-/// What trimming did.
+/// The result of trimming a log.
 #[derive(Debug, Default)]
 pub struct Trimmed {
-    /// Entries that were removed.
+    /// Number of entries removed.
     pub removed: u64,
-    /// Many blocks that are still to be freed.
+    /// The detached blocks that the caller must free, if there were too many to free immediately.
     pub remains: Option<Log>,
 }
 
-/// The whole blocks that are to be removed.
+/// The leading blocks that a trim removes entirely.
 #[derive(Clone, Copy, Debug, Default)]
 struct Cut {
     blocks: usize,
-    /// Entries, and bytes allocated, of all these blocks.
+    /// The total entry count and allocated size of these blocks.
     len: u64,
     bytes: usize,
-    /// The id of the block behind them.
+    /// The master ID of the first remaining block.
     next: Option<StreamId>,
 }
 
 impl Log {
-    /// Remove entries from the beginning.
+    /// Trims the oldest entries.
     ///
-    /// Costs a look at the index for each block removed, or for each that stays if these are fewer, and a look into one
-    /// block.
+    /// Visits the index entry of each removed block, and scans the entries of one block. If `MAXLEN` without
+    /// a limit keeps less than half of the log, it visits the remaining blocks instead.
     pub fn trim(&mut self, trim: &Trim) -> Trimmed {
         let cut = match *trim {
             Trim { bound: Bound::Length(length), limit: None, .. } if length < self.len / 2 => {
@@ -70,8 +70,8 @@ impl Log {
         Trimmed { removed, remains }
     }
 
-    /// The first entry that exact trimming leaves; `None`: it leaves none. With a limit, a block that does not fit in it stays
-    /// whole.
+    /// Returns the first ID that an exact trim retains, or `None` if it retains nothing. A block that would
+    /// exceed the limit is retained entirely.
     pub(super) fn first_kept(&self, trim: &Trim) -> Option<StreamId> {
         let cut = self.cut_from_the_beginning(trim);
         let own_id = cut.next?;
@@ -90,7 +90,7 @@ impl Log {
         matches!(bound, Bound::Length(length) if self.len <= length)
     }
 
-    /// Find the whole blocks that are to be removed.
+    /// Finds the blocks to remove entirely, scanning from the front.
     fn cut_from_the_beginning(&self, trim: &Trim) -> Cut {
         let mut cut = Cut::default();
         let mut rest = self.blocks.iter().peekable();
@@ -99,7 +99,7 @@ impl Log {
             let within_limit = trim.limit.is_none_or(|limit| cut.len + block.live() <= limit);
             let goes = match trim.bound {
                 Bound::Length(length) => len > length && len - block.live() >= length,
-                // The next block's first id says enough, and is at hand.
+                // Check the next block's master ID first, which avoids decoding this block.
                 Bound::Id(id) => match rest.peek() {
                     Some((next_id, _)) if **next_id <= id => true,
                     _ => *own_id < id && block.last_id(*own_id) < id,
@@ -116,7 +116,8 @@ impl Log {
         cut
     }
 
-    /// The same for trimming to a length without a limit, by a look at the blocks that stay.
+    /// Like `cut_from_the_beginning`, but scans the retained blocks from the back. Only valid for `MAXLEN`
+    /// without a limit.
     fn cut_from_the_end(&self, length: u64) -> Cut {
         let whole = Cut { blocks: self.blocks.len(), len: self.len, bytes: self.block_bytes, next: None };
         let (mut kept, mut cut) = (0, whole);
@@ -133,7 +134,7 @@ impl Log {
         cut
     }
 
-    /// Take the first blocks out; returns them if they are many.
+    /// Removes the leading blocks. Returns them if there are too many to free immediately.
     fn remove_first_blocks(&mut self, cut: Cut) -> Option<Log> {
         let Cut { blocks, len, bytes, next } = cut;
         self.len -= len;
@@ -149,7 +150,7 @@ impl Log {
         Some(Log { blocks, len, block_bytes: bytes, ..Log::default() })
     }
 
-    /// Delete entries in the first block, of which some are to stay; returns how many.
+    /// Deletes entries from the first block, which is only partly trimmed. Returns the number deleted.
     fn trim_first_block(&mut self, bound: Bound) -> u64 {
         let len = self.len;
         let Some(mut first) = self.blocks.first_entry() else { return 0 };
@@ -165,7 +166,8 @@ impl Log {
         removed
     }
 
-    /// Free up to `budget` entries, or blocks; true when none are left. The log is of no use afterwards.
+    /// Frees entire blocks until about `budget` entries are freed. Returns true when no block is left. After
+    /// the first call, the log must not be used for anything else.
     pub(super) fn free_step(&mut self, budget: &mut usize) -> bool {
         while *budget > 0 {
             let Some((_, block)) = self.blocks.pop_first() else { return true };

@@ -1,9 +1,9 @@
-//! `bit`: operations on the lower 32 bits of numbers.
+//! The `bit` library: bitwise operations on the low 32 bits of numbers.
 
 use crate::lua::function::{Answer, Function, Raise};
 use crate::lua::stack::Stack;
 
-/// Add the table to the stack.
+/// Pushes the `bit` table.
 pub fn open(stack: &mut Stack<'_>) {
     const FUNCTIONS: &[(&str, Function)] = &[
         ("tobit", |stack| one(stack, |value| value)),
@@ -23,9 +23,9 @@ pub fn open(stack: &mut Stack<'_>) {
     stack.add_functions(FUNCTIONS);
 }
 
-/// The lower bits of an argument, rounded to a whole number.
+/// Rounds an argument to an integer and returns its low 32 bits.
 fn bits(stack: &Stack<'_>, index: i32) -> Result<i32, Raise> {
-    /// Added to a number, it moves the lower bits of the whole part to the end of the sum's significand.
+    /// 2^52 + 2^51. Adding it moves the integer part of a number into the low bits of the significand.
     const SHIFT: f64 = 6_755_399_441_055_744.0;
     Ok((stack.number_argument(index)? + SHIFT).to_bits() as i32)
 }
@@ -51,7 +51,8 @@ fn shifted(stack: &mut Stack<'_>, operation: fn(i32, u32) -> i32) -> Answer {
     Ok(1)
 }
 
-/// `bit.tohex(value [, digits])`: the last digits, in capitals if their number is negative.
+/// `bit.tohex(value [, digits])`: returns the lowest `digits` hex digits, in upper case if `digits` is
+/// negative.
 fn tohex(stack: &mut Stack<'_>) -> Answer {
     let value = bits(stack, 1)?;
     let count = if stack.len() < 2 { 8 } else { bits(stack, 2)? };

@@ -1,11 +1,11 @@
-//! `cjson`: JSON, with the options of the library of that name.
+//! The `cjson` library, with the same options as lua-cjson.
 
 use super::json_decode::decode;
 use super::json_encode::encode;
 use crate::lua::function::{Answer, Function, Raise};
 use crate::lua::stack::{Kind, Stack};
 
-/// What to do with numbers that JSON has none of.
+/// How to encode NaN and infinity, which JSON does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InvalidNumbers {
     Refused,
@@ -13,12 +13,13 @@ pub enum InvalidNumbers {
     Null,
 }
 
-/// The options, which hold until they are changed, for all scripts.
+/// The `cjson` options. They are shared by all scripts and persist until changed.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Arrays with many gaps become objects; otherwise they are refused.
+    /// Whether excessively sparse arrays are encoded as objects instead of being rejected.
     pub sparse_convert: bool,
-    /// An array has many gaps if it is so many times as long as it has elements, and longer than `sparse_safe`.
+    /// An array is excessively sparse if its highest index exceeds both `sparse_safe` and this multiple of
+    /// its element count.
     pub sparse_ratio: i32,
     pub sparse_safe: i32,
     pub encode_depth_max: i32,
@@ -26,7 +27,7 @@ pub struct Options {
     pub precision: i32,
     pub encode_invalid: InvalidNumbers,
     pub decode_invalid: bool,
-    /// Means nothing here.
+    /// Accepted for compatibility; has no effect.
     keep_buffer: bool,
 }
 
@@ -46,7 +47,7 @@ impl Default for Options {
     }
 }
 
-/// Add the table to the stack.
+/// Pushes the `cjson` table.
 pub fn open(stack: &mut Stack<'_>) {
     const FUNCTIONS: &[(&str, Function)] = &[
         ("encode", encode),
@@ -77,7 +78,7 @@ pub fn open(stack: &mut Stack<'_>) {
     }
 }
 
-/// See that a function of options has no more arguments than it takes.
+/// Rejects more than `count` arguments, and pads missing ones with nil.
 fn at_most(stack: &mut Stack<'_>, count: i32) -> Result<(), Raise> {
     if stack.len() > count {
         return Err(Raise::Argument(count + 1, "found too many arguments".to_owned()));
@@ -86,7 +87,7 @@ fn at_most(stack: &mut Stack<'_>, count: i32) -> Result<(), Raise> {
     Ok(())
 }
 
-/// Change an option if there is an argument for it, and add what it is now.
+/// Updates an integer option from the argument at `index` unless that is nil, then pushes the current value.
 fn integer(stack: &mut Stack<'_>, index: i32, setting: &mut i32, least: i32, most: i32) -> Result<(), Raise> {
     if stack.kind(index) != Kind::Nil {
         let value = stack.integer_argument(index)?;
@@ -99,7 +100,8 @@ fn integer(stack: &mut Stack<'_>, index: i32, setting: &mut i32, least: i32, mos
     Ok(())
 }
 
-/// Which of some words an argument is; `None` for no argument.
+/// Returns the index of the argument in `words`, or `None` if the argument is nil. A boolean selects index 0
+/// or 1.
 fn choice(stack: &Stack<'_>, index: i32, words: &[&str]) -> Result<Option<usize>, Raise> {
     match stack.kind(index) {
         Kind::Nil => Ok(None),

@@ -1,4 +1,4 @@
-//! `cjson.decode`
+//! The JSON parser behind `cjson.decode`.
 
 use super::json::Options;
 use super::number_text::read_number;
@@ -41,7 +41,7 @@ enum Token {
 }
 
 impl Token {
-    /// The error for a token where another one should be.
+    /// Returns the error for finding this token instead of `expected`.
     fn unexpected<T>(&self, at: usize, expected: &str) -> Result<T, Raise> {
         let found = match self {
             Self::ObjectBegin => "T_OBJ_BEGIN",
@@ -69,7 +69,7 @@ struct Decoder<'t> {
 }
 
 impl Decoder<'_> {
-    /// Add the value that begins with a token.
+    /// Parses the value that starts with `token` and pushes it.
     fn value(&mut self, stack: &mut Stack<'_>, token: Token, at: usize, depth: i32) -> Result<(), Raise> {
         self.work.step(stack)?;
         match token {
@@ -139,12 +139,13 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    /// The byte at a place; 0 behind the end, as the text of a C string has it.
+    /// Returns the byte at offset `at`, or 0 past the end, like the terminator of a C string.
     fn byte(&self, at: usize) -> u8 {
         self.text.get(at).copied().unwrap_or(0)
     }
 
-    /// The next token, and where it is; for an error, where that is.
+    /// Reads the next token and returns it with its offset. For an error token, the offset is that of the
+    /// error.
     fn token(&mut self) -> (Token, usize) {
         while matches!(self.byte(self.at), b' ' | b'\t' | b'\n' | b'\r') {
             self.at += 1;
@@ -186,7 +187,7 @@ impl Decoder<'_> {
         Token::Error("invalid token")
     }
 
-    /// Whether what follows is a number, but none of JSON's.
+    /// Returns true if the input continues with a number that `strtod` accepts but JSON does not.
     fn is_invalid_number(&self) -> bool {
         let rest = &self.text[self.at..];
         let unsigned = rest.strip_prefix(b"-").unwrap_or(rest);
@@ -258,7 +259,7 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    /// The character of `\uXXXX`, or of two of those, and their length.
+    /// Decodes a `\uXXXX` escape or a surrogate pair. Returns the character and the length of the escape.
     fn code_point(&self) -> Option<(char, usize)> {
         let unit = |at: usize| {
             let digits = self.text.get(at + 2..at + 6)?;

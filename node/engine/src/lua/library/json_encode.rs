@@ -1,4 +1,4 @@
-//! `cjson.encode`
+//! The JSON serializer behind `cjson.encode`.
 
 use super::json::{InvalidNumbers, Options};
 use super::number_text::push_general;
@@ -23,13 +23,13 @@ struct Encoder {
     work: Work,
 }
 
-/// What a value can't be written for.
+/// Returns the error for a value that cannot be serialized.
 fn refusal<T>(kind: Kind, reason: &str) -> Result<T, Raise> {
     Raise::text(format!("Cannot serialise {}: {reason}", kind.name()))
 }
 
 impl Encoder {
-    /// Write the value at the top.
+    /// Encodes the value on top of the stack.
     fn value(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
         self.work.step(stack)?;
         match stack.kind(-1) {
@@ -67,7 +67,8 @@ impl Encoder {
         Ok(())
     }
 
-    /// The length of the table at the top if it is an array: all its keys are whole numbers from 1 on.
+    /// Returns the length of the table on top of the stack if it is an array, meaning that all its keys are
+    /// positive integers.
     fn array_length(&mut self, stack: &mut Stack<'_>) -> Result<Option<i32>, Raise> {
         let (mut longest, mut count) = (0.0_f64, 0_i32);
         stack.push_nil();
@@ -129,7 +130,7 @@ impl Encoder {
             }
         }
         let digits = self.options.precision;
-        // Most numbers are whole, and have few digits.
+        // Fast path: most numbers are small integers.
         if value as i32 as f64 == value && digits >= 10 && value != 0.0 {
             self.out.extend_from_slice(itoa::Buffer::new().format(value as i32).as_bytes());
         } else {

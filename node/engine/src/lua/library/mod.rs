@@ -1,4 +1,5 @@
-//! The libraries that scripts find besides Lua's own: numbers' bits, JSON, MessagePack and C's structures.
+//! The libraries that scripts get in addition to Lua's standard ones: `bit`, `cjson`, `cmsgpack` and
+//! `struct`.
 
 mod bits;
 mod json;
@@ -14,7 +15,7 @@ use super::function::Raise;
 use super::interrupt::pass;
 use super::stack::{GLOBALS, Stack};
 
-/// Add all of them to the global table.
+/// Installs all four libraries as globals.
 pub fn install(stack: &mut Stack<'_>) {
     for (name, open) in [
         ("bit", bits::open as fn(&mut Stack<'_>)),
@@ -27,21 +28,22 @@ pub fn install(stack: &mut Stack<'_>) {
     }
 }
 
-/// Tables inside each other that are written or read, whatever the options say: each takes some of the stack.
+/// Hard limit on table nesting when encoding or decoding, regardless of the options, because each level uses
+/// native stack space.
 const DEPTH_MAX: i32 = 2_000;
 
-/// Values that are looked at between two looks at the clock.
+/// Number of values processed between two checks of the time slice.
 const VALUES_PER_LOOK: u32 = 4_096;
 
-/// Lets a library's long work be interrupted as loops of a script are.
+/// Counts processed values, so that a long library call can be preempted like a loop in a script.
 #[derive(Debug, Default)]
 struct Work(u32);
 
 impl Work {
-    /// One more value.
+    /// Counts one value, and periodically checks the time slice.
     ///
     /// # Errors
-    /// The script is to end.
+    /// The script was killed.
     #[inline]
     fn step(&mut self, stack: &mut Stack<'_>) -> Result<(), Raise> {
         self.0 += 1;

@@ -1,14 +1,14 @@
-//! `cmsgpack`: MessagePack.
+//! The `cmsgpack` library: MessagePack encoding and decoding.
 
 use super::{DEPTH_MAX, Work};
 use crate::lua::failure::push_plain;
 use crate::lua::function::{Answer, Function, Raise};
 use crate::lua::stack::{Kind, Stack};
 
-/// Tables inside each other; deeper ones are written as nil, as one may contain itself.
+/// Maximum table nesting when encoding. Deeper tables are encoded as nil, which also breaks cycles.
 const PACKED_DEPTH_MAX: u32 = 16;
 
-/// Add the table to the stack.
+/// Pushes the `cmsgpack` table.
 pub fn open(stack: &mut Stack<'_>) {
     const FUNCTIONS: &[(&str, Function)] =
         &[("pack", pack), ("unpack", unpack), ("unpack_one", unpack_one), ("unpack_limit", unpack_limit)];
@@ -26,7 +26,7 @@ pub fn open(stack: &mut Stack<'_>) {
     }
 }
 
-/// `cmsgpack.pack(value, ...)`: all arguments, one behind the other.
+/// `cmsgpack.pack(value, ...)`: returns the concatenated encodings of all arguments.
 fn pack(stack: &mut Stack<'_>) -> Answer {
     let count = stack.len();
     if count == 0 {
@@ -51,7 +51,7 @@ struct Packer {
 }
 
 impl Packer {
-    /// Write the value at the top.
+    /// Encodes the value on top of the stack.
     fn value(&mut self, stack: &mut Stack<'_>, depth: u32) -> Result<(), Raise> {
         self.work.step(stack)?;
         match stack.kind(-1) {
@@ -90,7 +90,8 @@ impl Packer {
         Ok(())
     }
 
-    /// How many keys the table at the top has, and whether they are the numbers from 1 to that.
+    /// Returns the number of keys in the table on top of the stack, and whether they are exactly the integers
+    /// from 1 to that number.
     fn measure(&mut self, stack: &mut Stack<'_>) -> Result<(usize, bool), Raise> {
         let (mut count, mut longest, mut is_array) = (0, 0.0_f64, true);
         stack.push_nil();
@@ -105,7 +106,8 @@ impl Packer {
         Ok((count, is_array && longest == count as f64))
     }
 
-    /// The length of an array or map: up to 15 in the first byte, otherwise behind it.
+    /// Writes an array or map header. A length up to 15 is stored in the type byte, and a larger one follows
+    /// it.
     fn header(&mut self, count: usize, short: u8, long: u8) {
         match count {
             0..16 => self.out.push(short | count as u8),
@@ -167,12 +169,13 @@ impl Packer {
     }
 }
 
-/// `cmsgpack.unpack(text)`: all values that are in it.
+/// `cmsgpack.unpack(text)`: returns all values in `text`.
 fn unpack(stack: &mut Stack<'_>) -> Answer {
     unpack_some(stack, None, 0)
 }
 
-/// `cmsgpack.unpack_one(text [, offset])`: where the next one is, or -1, and the value.
+/// `cmsgpack.unpack_one(text [, offset])`: returns the offset of the next value (-1 at the end) and the
+/// decoded value.
 fn unpack_one(stack: &mut Stack<'_>) -> Answer {
     let offset = offset(stack, 2)?;
     unpack_some(stack, Some(1), offset)
@@ -182,7 +185,7 @@ fn unpack_one(stack: &mut Stack<'_>) -> Answer {
 fn unpack_limit(stack: &mut Stack<'_>) -> Answer {
     let limit = stack.integer_argument(2)?;
     let offset = offset(stack, 3)?;
-    // Both zero mean all, without a word on what is left.
+    // If both are zero, decode all values and do not return an offset, like `unpack`.
     unpack_some(stack, (limit != 0 || offset != 0).then_some(limit), offset)
 }
 
@@ -235,13 +238,13 @@ impl<'t> Unpacker<'t> {
         Ok(self.take(count)?.iter().fold(0, |value, byte| (value << 8) | u64::from(*byte)))
     }
 
-    /// A number of so many bytes whose first bit is its sign.
+    /// Reads a big-endian two's complement integer of `count` bytes.
     fn signed(&mut self, count: usize) -> Result<i64, Raise> {
         let unused = 64 - 8 * count as u32;
         Ok((self.unsigned(count)? << unused) as i64 >> unused)
     }
 
-    /// Add the next value.
+    /// Decodes the next value and pushes it.
     fn value(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
         self.work.step(stack)?;
         if depth > DEPTH_MAX || !stack.reserve(3) {

@@ -1,8 +1,8 @@
-//! Numbers as C writes and reads them.
+//! Number formatting and parsing that match C's `printf` and `strtod`.
 
 use std::io::Write;
 
-/// Append a number with so many significant digits at most, as `%.14g` does.
+/// Appends `value` with at most `digits` significant digits, like `%.14g` for `digits == 14`.
 pub fn push_general(out: &mut Vec<u8>, value: f64, digits: usize) {
     if !value.is_finite() {
         let text: &[u8] = if value.is_nan() {
@@ -14,7 +14,7 @@ pub fn push_general(out: &mut Vec<u8>, value: f64, digits: usize) {
         };
         return out.extend_from_slice(text);
     }
-    // Rounding comes first: it may make the exponent larger by one.
+    // Round first, because rounding may increase the exponent by one.
     let rounded = format!("{value:.*e}", digits - 1);
     let (mantissa, exponent) = rounded.split_once('e').unwrap_or((&rounded, "0"));
     let exponent: i32 = exponent.parse().unwrap_or_default();
@@ -28,12 +28,13 @@ pub fn push_general(out: &mut Vec<u8>, value: f64, digits: usize) {
     }
 }
 
-/// A fraction without zeros at its end, and without a point if nothing is left of it.
+/// Strips trailing zeros from the fraction, and the decimal point if no fraction remains.
 fn without_zeros(text: &str) -> &str {
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
 }
 
-/// The number at the beginning of a text, and how long it is: decimal, hexadecimal, infinite or none, as `strtod` has it.
+/// Parses the number at the start of `text` like `strtod`: decimal, hexadecimal, infinity or NaN. Returns the
+/// value and the number of bytes consumed.
 pub fn read_number(text: &[u8]) -> Option<(f64, usize)> {
     let sign_bytes = usize::from(matches!(text.first(), Some(b'-' | b'+')));
     let sign = if text.first() == Some(&b'-') { -1.0 } else { 1.0 };
@@ -55,7 +56,7 @@ pub fn read_number(text: &[u8]) -> Option<(f64, usize)> {
     Some((sign * value, sign_bytes + length))
 }
 
-/// How many bytes at the beginning are an unsigned decimal number.
+/// Returns the length of the unsigned decimal number at the start of `text`.
 fn decimal_bytes(text: &[u8]) -> Option<usize> {
     let digits_from = |from: usize| text[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     let whole = digits_from(0);
@@ -80,7 +81,7 @@ fn decimal_bytes(text: &[u8]) -> Option<usize> {
     Some(end)
 }
 
-/// Hexadecimal digits, with a point and a binary exponent if there are any.
+/// Parses hexadecimal digits with an optional fraction and an optional binary exponent.
 fn read_hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
     let (mut value, mut scale, mut at, mut digits, mut in_fraction) = (0.0, 0, 0, 0, false);
     while let Some(byte) = text.get(at) {
