@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_read_as_they_were_written() {
+    fn lengths_round_trip() {
         for length in [0, 1, 253, 254, 255, 256, 65_535, 65_536, 512 << 20, u32::MAX as usize] {
             let prefix = Prefix::new(length);
             let bytes = prefix.as_bytes();

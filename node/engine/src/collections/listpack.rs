@@ -112,7 +112,8 @@ impl Listpack {
     }
 
     fn note_length(&mut self) {
-        let length = u32::try_from(self.0.len()).expect("a block is limited to little over 1 GiB");
+        let length =
+            u32::try_from(self.0.len()).expect("a stream block is at most slightly larger than 1 GiB");
         self.0[..4].copy_from_slice(&length.to_le_bytes());
     }
 }
@@ -275,7 +276,7 @@ pub fn read_int(pack: &[u8], at: usize) -> (i64, usize) {
     let (element, next) = read(pack, at);
     match element {
         Element::Int(value) => (value, next),
-        Element::Bytes(_) => unreachable!("a block has an integer here"),
+        Element::Bytes(_) => unreachable!("expected an integer element in the stream block"),
     }
 }
 
@@ -311,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_read_back_from_both_ends_at_every_edge_of_their_encodings() {
+    fn elements_round_trip_from_both_ends_at_every_encoding_boundary() {
         let mut texts: Vec<Vec<u8>> = Vec::new();
         for edge in [0i64, 127, 4_095, 0x7fff, 0x7f_ffff, 0x7fff_ffff, i64::MAX - 1] {
             for value in [edge, edge + 1, -edge - 1, -edge - 2] {
@@ -343,14 +344,14 @@ mod tests {
     }
 
     #[test]
-    fn the_layout_is_that_of_redis() {
+    fn byte_layout_matches_redis() {
         let pack = pack(&[b"5", b"-1", b"a", b"300"]);
         let elements = [5, 1, 0xdf, 0xff, 2, 0x81, b'a', 2, 0xc1, 0x2c, 2];
         assert_eq!(pack.bytes(), [&[18, 0, 0, 0, 4, 0], &elements[..], &[0xff]].concat());
     }
 
     #[test]
-    fn an_integer_is_replaced_by_a_longer_one() {
+    fn set_int_grows_the_listpack_for_a_longer_encoding() {
         let mut pack = pack(&[b"127", b"tail"]);
         pack.set_int(FIRST, 128);
         assert_eq!(read(pack.bytes(), FIRST), (Element::Int(128), FIRST + 3));
@@ -359,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn the_count_is_unknown_when_it_is_too_large() {
+    fn header_count_becomes_unknown_on_overflow() {
         let mut pack = Listpack::with_room(0);
         pack.append(|out| (0..70_000).for_each(|_| out.int(1)));
         pack.append(|out| out.int(1));

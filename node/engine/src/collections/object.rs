@@ -170,7 +170,7 @@ impl<'a> ObjectMut<'a> {
     pub fn hash(&mut self) -> (&mut HashObject, &mut SlabAllocator) {
         match &mut *self.object {
             Object::Hash(hash) => (hash, self.slabs),
-            other => panic!("a hash was asked for where there is {other:?}"),
+            other => panic!("expected a hash, found {other:?}"),
         }
     }
 
@@ -179,7 +179,7 @@ impl<'a> ObjectMut<'a> {
     pub fn set(&mut self) -> (&mut SetObject, &mut SlabAllocator) {
         match &mut *self.object {
             Object::Set(set) => (set, self.slabs),
-            other => panic!("a set was asked for where there is {other:?}"),
+            other => panic!("expected a set, found {other:?}"),
         }
     }
 }

@@ -153,7 +153,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_sequence_reads_as_the_list_it_was_made_from(list in list()) {
+        fn packed_sequence_round_trips(list in list()) {
             let bytes = packed(&list);
             prop_assert_eq!(count(&bytes), list.len());
             prop_assert_eq!(bytes.len(), list.iter().map(|element| element_bytes(element.len())).sum::<usize>());
@@ -168,7 +168,7 @@ mod tests {
         }
 
         #[test]
-        fn find_gives_the_first_equal_element_or_the_number_of_candidates(list in list(), index in 0..40usize) {
+        fn find_returns_the_first_match_or_the_number_of_candidates(list in list(), index in 0..40usize) {
             let wanted = list.get(index).cloned().unwrap_or_else(|| b"not in it".to_vec());
             let bytes = packed(&list);
             let first = list.iter().position(|element| *element == wanted).ok_or(list.len());
@@ -181,7 +181,7 @@ mod tests {
         }
 
         #[test]
-        fn a_splice_changes_the_sequence_as_it_would_the_list(
+        fn splices_match_the_same_edit_on_a_vec(
             mut list in list(),
             index in 0..20usize,
             new in prop::option::of(prop::collection::vec(any::<u8>(), 0..300)),

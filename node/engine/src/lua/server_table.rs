@@ -217,12 +217,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_numbers_that_can_be_compared() {
+    fn version_number_packs_one_byte_per_component() {
         assert_eq!(Version::parse("7.2.4").map(Version::number), Some(0x0007_0204));
     }
 
     #[test]
-    fn the_digest_is_in_small_hexadecimal_digits() {
+    fn sha1_hex_is_lowercase() {
         assert_eq!(&sha1_hex(b"a"), b"86f7e437faa5a7fce15d1ddcb9eaeaea377667b8");
     }
 }

@@ -33,7 +33,7 @@ fn run(machine: &mut Machine, code: &str) -> String {
 }
 
 #[test]
-fn a_script_gets_its_arguments_and_has_commands_run() {
+fn script_receives_keys_and_args_and_can_call_commands() {
     let mut machine = Machine::new(LIMIT_BYTES).unwrap();
     for _ in 0..3 {
         let reply = run(
@@ -47,7 +47,7 @@ fn a_script_gets_its_arguments_and_has_commands_run() {
 }
 
 #[test]
-fn what_runs_for_too_long_is_interrupted_and_can_not_catch_its_end() {
+fn long_running_script_is_preempted_and_cannot_catch_its_abort() {
     let mut machine = Machine::new(LIMIT_BYTES).unwrap();
     for code in [
         "while true do end",
@@ -79,7 +79,7 @@ fn what_runs_for_too_long_is_interrupted_and_can_not_catch_its_end() {
 }
 
 #[test]
-fn a_machine_may_go_while_a_script_is_under_way() {
+fn interpreter_can_be_dropped_while_a_script_is_suspended() {
     let mut machine = Machine::new(LIMIT_BYTES).unwrap();
     let compiled = machine.compile(b"redis.call('PING')", c"@user_script").unwrap();
     machine.prepare(&compiled, [].into_iter(), [].into_iter());
@@ -88,7 +88,7 @@ fn a_machine_may_go_while_a_script_is_under_way() {
 }
 
 #[test]
-fn memory_and_depth_are_bounded() {
+fn memory_and_recursion_depth_are_limited() {
     let mut machine = Machine::new(LIMIT_BYTES).unwrap();
     for (code, error) in [
         ("local t = {} while true do t[#t + 1] = string.rep('x', 1000) .. #t end", "not enough memory"),
@@ -106,7 +106,7 @@ fn memory_and_depth_are_bounded() {
 }
 
 #[test]
-fn the_memory_errors_of_lua_5_1_5_are_mended() {
+fn known_lua_5_1_5_vulnerabilities_are_patched() {
     let mut machine = Machine::new(LIMIT_BYTES).unwrap();
     for (code, reply) in [
         // CVE-2025-49844: the chunk name was freed during parsing. This name is cut at the NUL byte, so

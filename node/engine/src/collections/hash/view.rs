@@ -26,7 +26,7 @@ impl<'a> HashView<'a> {
         let form = match collection {
             Collection::Packed { bytes, .. } => Form::Packed(bytes),
             Collection::Object(Object::Hash(hash)) => Form::Object(hash),
-            Collection::Object(_) => panic!("a view of a hash is made of hashes only"),
+            Collection::Object(_) => panic!("HashView requires a hash"),
         };
         Self { form, now_ms }
     }

@@ -358,7 +358,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_encoded_reads_back_from_both_ends(values in prop::collection::vec(values(), 1..5)) {
+        fn encoded_elements_round_trip_from_both_ends(values in prop::collection::vec(values(), 1..5)) {
             let forms: Vec<Vec<u8>> = values.iter().map(|value| encoded(value)).collect();
             let all = forms.concat();
             for (index, value) in values.iter().enumerate() {
@@ -375,13 +375,13 @@ mod tests {
         }
 
         #[test]
-        fn only_equal_values_have_equal_forms(one in values(), other in values()) {
+        fn encodings_are_equal_only_for_equal_values(one in values(), other in values()) {
             prop_assert_eq!(Encoded::new(&one).is(&encoded(&other)), one == other);
         }
     }
 
     #[test]
-    fn texts_cost_two_bytes_and_integers_less_than_their_digits() {
+    fn short_strings_have_two_bytes_of_overhead_and_integers_are_stored_in_binary() {
         assert_eq!(encoded(b"").len(), 2);
         assert_eq!(encoded(&[b'x'; 127]).len(), 129);
         assert_eq!(encoded(&[b'x'; 128]).len(), 132);

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn negative_settings_limit_bytes_and_positive_ones_elements() {
+    fn negative_settings_limit_bytes_and_positive_settings_limit_element_count() {
         assert!(!Fill::DEFAULT.is_exceeded(8192, 8000) && Fill::DEFAULT.is_exceeded(8193, 1));
         assert!(!Fill::new(-1).is_exceeded(4096, 1) && Fill::new(-1).is_exceeded(4097, 1));
         assert!(!Fill::new(-5).is_large(65_536) && Fill::new(-5).is_large(65_537));

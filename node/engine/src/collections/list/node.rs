@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_grows_and_shrinks_at_both_ends_and_in_the_middle() {
+    fn node_grows_and_shrinks_at_both_ends_and_in_the_middle() {
         let mut slabs = SlabAllocator::new();
         let mut node = Node::new(&mut slabs, 0);
         let mut twin: Vec<String> = Vec::new();
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_elements_are_removed_except_the_first_few() {
+    fn remove_equal_skips_the_first_matches() {
         let mut slabs = SlabAllocator::new();
         let mut node = Node::new(&mut slabs, 0);
         for value in ["a", "12", "a", "b", "12", "a"] {

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_elements_are_left_out_from_either_end() {
+    fn without_removes_matches_from_either_end() {
         let bytes = packed(&["a", "10", "a", "b", "a"]);
         let list = PackedList::new(&bytes);
         let without = |from, limit| {
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_is_met_to_the_byte() {
+    fn would_exceed_is_exact_to_the_byte() {
         let values = vec!["x"; 100];
         let bytes = packed(&values);
         let list = PackedList::new(&bytes);

@@ -19,7 +19,7 @@ pub fn get(set: &[u8], index: usize) -> i64 {
     match &set[at..at + width] {
         &[a, b] => i64::from(i16::from_le_bytes([a, b])),
         &[a, b, c, d] => i64::from(i32::from_le_bytes([a, b, c, d])),
-        bytes => i64::from_le_bytes(bytes.try_into().expect("a width is 2, 4 or 8")),
+        bytes => i64::from_le_bytes(bytes.try_into().expect("the intset width is 2, 4 or 8")),
     }
 }
 
@@ -104,7 +104,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_integer_set_holds_what_a_tree_holds(
+        fn intset_matches_a_btreeset_model(
             operations in prop::collection::vec(
                 (
                     prop_oneof![

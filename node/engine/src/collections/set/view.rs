@@ -52,7 +52,7 @@ impl<'a> SetView<'a> {
         match collection {
             Collection::Packed { bytes, .. } => Self::of_packed(bytes),
             Collection::Object(Object::Set(set)) => Self::Object(set),
-            Collection::Object(_) => panic!("a view of a set is made of sets only"),
+            Collection::Object(_) => panic!("SetView requires a set"),
         }
     }
 
@@ -133,7 +133,7 @@ pub fn encoding_of(collection: Collection<'_>) -> SetEncoding {
     match collection {
         Collection::Packed { bytes, flag } => packed_encoding(bytes, flag),
         Collection::Object(Object::Set(set)) => set.encoding(),
-        Collection::Object(_) => panic!("the encoding of a set is asked of sets only"),
+        Collection::Object(_) => panic!("encoding_of requires a set"),
     }
 }
 

@@ -28,11 +28,7 @@ impl Entry {
     #[inline]
     fn new(record: NonNull<u8>, tag: u64) -> Self {
         let address = record.as_ptr().expose_provenance() as u64;
-        debug_assert_eq!(
-            address & !POINTER_MASK,
-            0,
-            "a record's address has bits that an entry has no room for"
-        );
+        debug_assert_eq!(address & !POINTER_MASK, 0, "the record address does not fit in 48 bits");
         Self(tag << POINTER_BITS | address)
     }
 
@@ -40,7 +36,7 @@ impl Entry {
     #[inline]
     pub fn record(self) -> NonNull<u8> {
         let address = std::ptr::with_exposed_provenance_mut((self.0 & POINTER_MASK) as usize);
-        NonNull::new(address).expect("entries are made from pointers that are not null")
+        NonNull::new(address).expect("entries are created from non-null pointers")
     }
 
     /// Decodes the record.

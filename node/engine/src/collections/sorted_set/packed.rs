@@ -66,7 +66,7 @@ impl PackedScore {
 #[inline]
 fn read_score(bytes: &[u8]) -> (f64, usize) {
     fn number<const N: usize>(bytes: &[u8]) -> [u8; N] {
-        bytes[1..=N].try_into().expect("the slice has that length")
+        bytes[1..=N].try_into().expect("the slice has length N")
     }
     match bytes[0] {
         small @ ..SMALL_END => (f64::from(small), 1),
@@ -162,7 +162,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn scores_take_as_few_bytes_as_they_need() {
+    fn scores_use_the_smallest_encoding() {
         for (score, bytes) in [
             (0.0, 1),
             (239.0, 1),
@@ -188,7 +188,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn members_read_as_they_were_pushed(
+        fn members_round_trip(
             list in prop::collection::vec((any::<f64>(), prop::collection::vec(any::<u8>(), 0..300)), 0..10),
         ) {
             let mut bytes = Vec::new();

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn orders_compare_as_scores_do() {
+    fn sort_keys_preserve_score_order() {
         let scores =
             [f64::NEG_INFINITY, -1e300, -1.5, -1.0, -1e-310, 0.0, 5e-324, 1.0, 1.0000000000000002, 1e300];
         for pair in scores.windows(2) {

@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_keep_their_names_whether_they_share_them_or_not() {
+    fn field_names_round_trip_whether_shared_with_the_header_or_not() {
         let block = sample();
         assert_eq!(texts(&block), ["10-1 a 1 b x", "11-1 a 2 b y", "12-1 b 3 a z", "13-1 a 4"]);
         assert_eq!(block.last_id(StreamId::new(10, 5)), StreamId::new(13, 1));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn deleted_entries_keep_their_place() {
+    fn deleted_entries_remain_as_tombstones() {
         let mut block = sample();
         let at = RawEntry::start_before(block.bytes(), listpack::end(block.bytes()));
         block.delete(at);

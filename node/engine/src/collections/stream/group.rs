@@ -166,14 +166,18 @@ impl Group {
         } else {
             self.consumers[free] = Some(consumer);
         }
-        let key = ConsumerKey(u32::try_from(free).expect("consumers fill memory before they fill 32 bits"));
+        let key = ConsumerKey(
+            u32::try_from(free).expect("memory runs out before the number of consumers overflows u32"),
+        );
         self.names.insert(name, key);
         key
     }
 
     /// Removes a consumer and its pending entries. Returns the number of pending entries removed.
     pub fn remove_consumer(&mut self, key: ConsumerKey) -> usize {
-        let consumer = self.consumers[key.0 as usize].take().expect("a key is dropped with its consumer");
+        let consumer = self.consumers[key.0 as usize]
+            .take()
+            .expect("a ConsumerKey is not used after its consumer is removed");
         self.names.remove(&consumer.name);
         for id in &consumer.pending {
             if let Some(pending) = self.pending.remove(id)
@@ -187,12 +191,16 @@ impl Group {
 
     /// Returns a consumer. `key` must belong to a current consumer of this group.
     pub fn consumer(&self, key: ConsumerKey) -> &Consumer {
-        self.consumers[key.0 as usize].as_ref().expect("a key is dropped with its consumer")
+        self.consumers[key.0 as usize]
+            .as_ref()
+            .expect("a ConsumerKey is not used after its consumer is removed")
     }
 
     /// Mutable version of [`consumer`](Self::consumer).
     pub fn consumer_mut(&mut self, key: ConsumerKey) -> &mut Consumer {
-        self.consumers[key.0 as usize].as_mut().expect("a key is dropped with its consumer")
+        self.consumers[key.0 as usize]
+            .as_mut()
+            .expect("a ConsumerKey is not used after its consumer is removed")
     }
 
     /// Iterates over all consumers in name order.

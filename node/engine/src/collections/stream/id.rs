@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_carry_over_into_the_next_millisecond() {
+    fn next_and_previous_carry_across_milliseconds() {
         assert_eq!(StreamId::new(5, u64::MAX).next(), Some(StreamId::new(6, 0)));
         assert_eq!(StreamId::new(6, 0).previous(), Some(StreamId::new(5, u64::MAX)));
         assert_eq!(StreamId::MAX.next(), None);
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_id_fits_its_text() {
+    fn maximum_id_fits_the_text_buffer() {
         let text = StreamId::MAX.to_string();
         assert_eq!(text.len(), ID_TEXT_BYTES_MAX);
         assert_eq!(StreamId::MAX.write(&mut [0; ID_TEXT_BYTES_MAX]), text.as_bytes());
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_are_read_as_c_reads_numbers() {
+    fn id_parsing_follows_strtoull() {
         let whole = |ms, seq| Some(ParsedId::Whole(StreamId::new(ms, seq)));
         for (text, id) in [
             ("1-2", whole(1, 2)),

@@ -178,7 +178,8 @@ impl Log {
     /// Deletes an entry. Returns false if no entry has this ID.
     pub fn delete(&mut self, id: StreamId) -> bool {
         let Some(at) = self.range(id, id).next_position() else { return false };
-        let (own_id, block) = self.blocks.range_mut(..=id).next_back().expect("the entry was found in it");
+        let (own_id, block) =
+            self.blocks.range_mut(..=id).next_back().expect("the entry was just found in this block");
         if block.live() > 1 {
             let before = block.allocated_bytes();
             block.delete(at);
@@ -239,7 +240,7 @@ mod tests {
     const LIMITS: BlockLimits = BlockLimits { bytes: 4_096, entries: 100 };
 
     #[test]
-    fn memory_goes_back_to_the_system_though_something_behind_it_is_in_use() {
+    fn freed_blocks_are_returned_to_the_os_despite_a_later_live_allocation() {
         let value = vec![b'x'; 3_000];
         let mut log = Log::default();
         for ms in 1..=30_000 {
@@ -254,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_deleted_in_blocks_that_are_full_and_added_to_one_that_was_read() {
+    fn sealed_blocks_support_delete_and_loaded_blocks_support_append() {
         let mut log = Log::default();
         let limits = BlockLimits { bytes: 0, entries: 300 };
         let append =

@@ -51,7 +51,7 @@ impl Pack {
         }
         match self {
             Self::Open(pack) => pack,
-            Self::Sealed(_) => unreachable!("it was opened above"),
+            Self::Sealed(_) => unreachable!("the listpack was just unsealed"),
         }
     }
 

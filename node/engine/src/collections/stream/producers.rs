@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_are_known_for_a_time_and_only_the_latest_of_each_producer() {
+    fn idempotent_ids_expire_and_are_capped_per_producer() {
         let mut producers = Producers::default();
         producers.set_memory(Memory { duration_s: 10, ids_max: 3 });
         for ms in 1..=5 {

@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_counted_as_the_tree_would_have_them() {
+    fn node_count_matches_redis_radix_tree() {
         assert_eq!(count(&[]), 1);
         assert_eq!(count(&[(5, 5)]), 2);
         // A 15-byte common prefix, one branch and two leaves.

@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_written_as_by_printf() {
+    fn formatting_matches_printf_g() {
         for (value, text) in [
             (0.1 + 0.2, "0.3"),
             (1e15, "1e+15"),
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_beginning_that_is_a_number_is_read() {
+    fn parsing_consumes_the_longest_numeric_prefix() {
         for (text, found) in [
             ("12]", Some((12.0, 2))),
             ("-1.5e3,", Some((-1_500.0, 6))),

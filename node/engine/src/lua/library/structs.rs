@@ -1,21 +1,21 @@
-//! `struct`: numbers and texts as C's structures hold them.
+//! The `struct` library: packs and unpacks numbers and strings in C struct layout.
 
 use crate::lua::function::{Answer, Function, Raise};
 use crate::lua::stack::{Kind, Stack, whole};
 
-/// Bytes that an integer may have.
+/// Maximum size of an integer.
 const INTEGER_BYTES_MAX: usize = 32;
-/// What `!` aligns to without a number.
+/// The alignment that `!` selects when no number follows it.
 const ALIGN_BYTES_MAX: usize = 8;
 
-/// Add the table to the stack.
+/// Pushes the `struct` table.
 pub fn open(stack: &mut Stack<'_>) {
     const FUNCTIONS: &[(&str, Function)] = &[("pack", pack), ("unpack", unpack), ("size", size)];
     stack.push_table(0, FUNCTIONS.len());
     stack.add_functions(FUNCTIONS);
 }
 
-/// One part of a structure.
+/// One item of a format string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Item {
     Integer {
@@ -23,17 +23,18 @@ enum Item {
     },
     Float,
     Double,
-    /// A byte that means nothing.
+    /// `x`: a padding byte.
     Padding,
-    /// So many bytes; 0: all there are, or as many as the number before says.
+    /// `cN`: a fixed-length string. With `c0`, the entire string is packed, and the length for unpacking is
+    /// the previously unpacked number.
     Bytes,
-    /// A text that ends with a zero.
+    /// `s`: a NUL-terminated string.
     Text,
-    /// It only says how the next ones lie.
+    /// An option that produces no data: byte order, alignment or a space.
     Nothing,
 }
 
-/// What is left of a format, and how parts lie.
+/// A format string parser: the remaining input and the current byte order and alignment.
 struct Format<'f> {
     rest: &'f [u8],
     is_little: bool,
@@ -42,12 +43,12 @@ struct Format<'f> {
 
 impl<'f> Format<'f> {
     fn new(text: &'f [u8]) -> Self {
-        // C's formats end at a zero.
+        // As in C, the format ends at a NUL byte.
         let end = memchr::memchr(0, text).unwrap_or(text.len());
         Self { rest: &text[..end], is_little: cfg!(target_endian = "little"), align_bytes: 1 }
     }
 
-    /// The number that comes next.
+    /// Parses an optional decimal number.
     fn number(&mut self) -> Result<Option<usize>, Raise> {
         let digits = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         if digits == 0 {
@@ -64,7 +65,7 @@ impl<'f> Format<'f> {
         }
     }
 
-    /// The next part, its size, and how many bytes are left free before it if `at` bytes are there already.
+    /// Parses the next item. Returns it with its size and the alignment padding that it needs at offset `at`.
     fn next(&mut self, at: usize) -> Result<Option<(Item, usize, usize)>, Raise> {
         let Some((letter, rest)) = self.rest.split_first() else { return Ok(None) };
         self.rest = rest;
@@ -108,7 +109,7 @@ impl<'f> Format<'f> {
         Ok(size)
     }
 
-    /// Bytes of a number, least significant first, in the order of the structure.
+    /// Converts little-endian bytes to the format's byte order, in place.
     fn ordered(&self, bytes: &mut [u8]) {
         if !self.is_little {
             bytes.reverse();
@@ -119,7 +120,7 @@ impl<'f> Format<'f> {
 /// `struct.pack(format, value, ...)`
 fn pack(stack: &mut Stack<'_>) -> Answer {
     let text = stack.bytes_argument(1)?.to_vec();
-    // A value that is missing counts as nil.
+    // Push a sentinel, so that a missing argument is reported as nil.
     stack.push_nil();
     let mut format = Format::new(&text);
     let mut out = Vec::new();
@@ -168,7 +169,8 @@ fn pack(stack: &mut Stack<'_>) -> Answer {
     Ok(1)
 }
 
-/// `struct.unpack(format, text [, position])`: the values, and the position behind them.
+/// `struct.unpack(format, text [, position])`: returns the values, followed by the position of the first
+/// unread byte.
 fn unpack(stack: &mut Stack<'_>) -> Answer {
     let text = stack.bytes_argument(1)?.to_vec();
     let data = stack.bytes_argument(2)?.to_vec();
@@ -177,7 +179,7 @@ fn unpack(stack: &mut Stack<'_>) -> Answer {
     if position == 0 {
         return Err(Raise::Argument(3, "offset must be 1 or greater".to_owned()));
     }
-    // One before the beginning is far behind the end.
+    // Map a negative position to an offset far past the end.
     let mut at = usize::try_from(position - 1).unwrap_or(usize::MAX / 2);
     stack.set_len(2);
     let mut format = Format::new(&text);
@@ -228,7 +230,7 @@ fn part(data: &[u8], at: usize, size: usize) -> Result<&[u8], Raise> {
         .ok_or_else(|| Raise::Argument(2, "data string too short".to_owned()))
 }
 
-/// The lower 64 bits of a number.
+/// Decodes the low 64 bits of an integer in the format's byte order.
 fn integer(format: &Format<'_>, bytes: &[u8]) -> u64 {
     let add = |value: u64, byte: &u8| (value << 8) | u64::from(*byte);
     if format.is_little {
