@@ -247,7 +247,7 @@ impl<R: Record> RecordTable<R> {
         self.is_empty()
     }
 
-    /// Moves the next batch of records out of slabs that are being evacuated, starting at the cursor `place`
+    /// Moves the next batch of records out of slabs that are being drained, starting at the cursor `place`
     /// (0 for the first call). Calls `moved` with each new address while the old one is still valid. Returns
     /// the next cursor, or `None` after the last record.
     pub fn relocate(

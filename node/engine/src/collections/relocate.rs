@@ -1,11 +1,11 @@
-//! Defragmentation of large collections: moves their blocks out of slabs that are being evacuated.
+//! Defragmentation of large collections: moves their blocks out of slabs that are being drained.
 
 use super::Object;
 use super::stream::StreamId;
 use crate::memory::SlabAllocator;
 
 impl Object {
-    /// Moves a batch of blocks out of slabs that are being evacuated, starting at the cursor `place` (0 for
+    /// Moves a batch of blocks out of slabs that are being drained, starting at the cursor `place` (0 for
     /// the first call). Returns the next cursor, or `None` when done.
     ///
     /// The contents and order of the collection do not change. Stream blocks use a separate slab allocator.

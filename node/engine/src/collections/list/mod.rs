@@ -210,7 +210,7 @@ impl List {
         copy
     }
 
-    /// Moves a batch of nodes out of slabs that are being evacuated, starting with the node that holds
+    /// Moves a batch of nodes out of slabs that are being drained, starting with the node that holds
     /// element `index`. Returns the index of the next node's first element, or `None` after the last node.
     pub fn relocate(&mut self, slabs: &mut SlabAllocator, index: usize) -> Option<usize> {
         if index >= self.len() {

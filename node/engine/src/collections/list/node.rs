@@ -226,7 +226,7 @@ impl Node {
         Self { count: self.count, listpack: self.listpack, ..copy }
     }
 
-    /// Moves the block if its slab is being evacuated.
+    /// Moves the block if its slab is being drained.
     pub fn move_out(&mut self, slabs: &mut SlabAllocator) {
         let mut moved = self.block;
         // SAFETY: the block is a live allocation of `slabs`, and `self.block` is the only pointer to it. That

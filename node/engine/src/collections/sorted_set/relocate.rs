@@ -1,5 +1,5 @@
 //! Defragmentation of a large sorted set: moves its records, then its index nodes, out of slabs that are
-//! being evacuated.
+//! being drained.
 
 use super::inner::NodePointer;
 use super::place::Place;
@@ -85,7 +85,7 @@ impl Index {
 }
 
 impl NodePointer {
-    /// Moves the node if its slab is being evacuated, and returns its current address. The old pointer must
+    /// Moves the node if its slab is being drained, and returns its current address. The old pointer must
     /// not be used again.
     fn relocated(self, slabs: &mut SlabAllocator) -> Self {
         let mut node = self;

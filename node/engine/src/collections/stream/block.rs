@@ -71,7 +71,7 @@ impl Block {
         self.pack.allocated_bytes()
     }
 
-    /// Moves the block if its slab is being evacuated.
+    /// Moves the block if its slab is being drained.
     pub fn relocate(&mut self) {
         self.pack.relocate();
     }

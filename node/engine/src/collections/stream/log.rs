@@ -89,7 +89,7 @@ impl Log {
         self.block_bytes + self.blocks.len() * INDEX_BYTES_PER_BLOCK
     }
 
-    /// Moves a batch of blocks out of slabs that are being evacuated, starting with the first block whose
+    /// Moves a batch of blocks out of slabs that are being drained, starting with the first block whose
     /// master ID is at least `from`. Returns the master ID of the next block, if any.
     pub fn relocate(&mut self, from: StreamId) -> Option<StreamId> {
         let mut blocks = self.blocks.range_mut(from..);

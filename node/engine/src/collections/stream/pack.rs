@@ -36,7 +36,7 @@ impl Pack {
         }
     }
 
-    /// Moves the listpack if its slab is being evacuated.
+    /// Moves the listpack if its slab is being drained.
     pub fn relocate(&mut self) {
         if let Self::Sealed(bytes) = self {
             bytes.relocate();
