@@ -1,12 +1,13 @@
-//! Keeping `maxmemory`: freeing and evicting until no more is in use.
+//! Enforces `maxmemory` by lazy freeing and eviction.
 //!
-//! The limit applies to everything that the engine has allocated, except memory that eviction cannot reclaim and that is
-//! released by itself: client buffers, the heaps of scripts, and output that is waiting for replicas or the append-only file.
-//! State that outlives a command, such as subscriptions, watched keys and cached scripts, does count.
+//! The limit applies to everything that the engine has allocated, except transient memory that eviction
+//! cannot reclaim: client buffers, script heaps, and output that is waiting for replicas or the append-only
+//! file. State that outlives a command, such as subscriptions, watched keys and cached scripts, does count.
 //!
-//! Evicting takes time, during which nobody is served. What is above the limit because it was lowered is therefore freed
-//! in slices. What commands and clients have added since is freed before the next command runs, however long that takes,
-//! but for a small part of the limit: one large value that comes alone costs others no more than a slice.
+//! Eviction blocks the event loop, so the excess caused by lowering the limit is freed in time slices. Memory
+//! that commands and clients have added since then is freed before the next command runs, however long that
+//! takes. A small overshoot is tolerated, so that a single large value delays other clients by at most one
+//! slice.
 
 use crate::clock::{Now, monotonic_us};
 use crate::evict::{Evictor, NoCandidate, Policy, lasting_bytes, time_budget_us};
@@ -14,55 +15,58 @@ use crate::keyspace::Keyspace;
 use crate::observe::LatencyEvent;
 use crate::server::Server;
 
-/// Keys evicted, or batches freed, between two looks at the clock.
+/// Keys evicted, or batches freed, between two checks of the time budget.
 const STEPS_PER_CHECK: usize = 16;
-/// Keys or members freed in a step.
+/// Keys or members freed lazily per step.
 const FREED_PER_STEP: usize = 64;
-/// Times the budget of one command that all commands of a batch may take: the others wait meanwhile.
+/// Eviction time allowed for a whole batch of requests, as a multiple of the per-command budget. Other
+/// clients wait during that time.
 const BUDGETS_PER_BATCH: u64 = 10;
-/// Microseconds of evicting in a batch of requests after which no more of large values is received in it.
+/// Once eviction has taken this long in a batch of requests, reading of large values pauses for the rest of
+/// the batch.
 const HIGH_US: u64 = 2_000;
-/// The part of the limit by which it may be exceeded when time is up: one 256th.
+/// When the time budget runs out, usage may remain above the limit by 1/256 of the limit.
 const SLACK_SHIFT: u32 = 8;
 
-/// Evicting stops this far below the limit, so that not every new key begins it anew: a part of the limit, up to some bytes.
+/// Eviction continues below the limit by `limit >> AHEAD_SHIFT`, at most `AHEAD_BYTES_MAX`, so that not every
+/// new key triggers it.
 const AHEAD_SHIFT: u32 = 14;
 const AHEAD_BYTES_MAX: u64 = 64 << 10;
 
-/// The part of the limit that one request may have evicted for it: one half.
+/// A single request may cause at most half of the limit to be evicted.
 const DISPLACED_SHIFT: u32 = 1;
-/// What a request may take in any case.
+/// Requests up to this size always pass the size checks.
 const REQUEST_BYTES_MIN: u64 = 1 << 20;
 
-/// Reads allocate a little for statistics and logs. Until the next write, the limit may be exceeded by so much for that, or by
-/// an eighth if that is less.
+/// Reads allocate a little memory for stats and logs. Until the next write, this may exceed the limit by this
+/// many bytes, or by 1/8 of the limit if that is less.
 const READ_OVERHEAD_BYTES_MAX: u64 = 1 << 20;
 const READ_OVERHEAD_SHIFT: u32 = 3;
 
-/// How far it went.
+/// The result of an eviction cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Room {
-    /// No more memory is in use than may be.
+    /// Memory usage is within the limit.
     Enough,
-    /// Time was up first. Commands go on, and so does the next one with this, or the timer.
+    /// The time budget ran out. Commands still run, and the next command or the timer continues evicting.
     Unfinished,
 }
 
-/// What is known of the limit from one command to the next.
+/// Eviction state that persists between commands.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pressure {
     batch_us: u64,
-    /// Time that was spent on evicting in the present batch of requests.
+    /// Time spent evicting in the current batch of requests.
     spent_us: u64,
-    /// Bytes that were in use when something was last done about the limit, or there was no need to.
+    /// Memory usage after the last eviction cycle, or at the last check that needed none.
     reached_bytes: u64,
-    /// Bytes of keys that may not be evicted, as far as the last look at some has shown.
+    /// The latest sampled estimate of the bytes in unevictable keys.
     lasting_bytes: u64,
-    /// The keyspace's count of changes when the limit was last known to be kept.
+    /// The keyspace's change counter when usage was last known to be within the limit.
     kept_at_dirty: Option<u64>,
     /// Bytes above the limit that were allocated since then without any change to the data.
     read_overhead_bytes: u64,
-    /// The last attempt has found nothing to evict.
+    /// Whether the last eviction cycle failed for lack of evictable keys.
     pub has_no_candidate: bool,
 }
 
@@ -74,45 +78,45 @@ impl Pressure {
         &mut self.spent_us
     }
 
-    /// Record that the writes so far have kept the limit, so that later growth is the overhead of reads.
+    /// Records that all writes so far fit within the limit, so that later growth is attributed to reads.
     #[inline]
     pub fn begin_read_overhead(&mut self, keyspace: &Keyspace) {
         self.kept_at_dirty = Some(keyspace.stats.dirty);
     }
 
-    /// Stop tolerating memory above the limit.
+    /// Stops tolerating read overhead above the limit.
     #[inline]
     pub fn end_read_overhead(&mut self) {
         (self.kept_at_dirty, self.read_overhead_bytes) = (None, 0);
     }
 
-    /// Whether making room has taken long in the last batch in which there was need to.
+    /// Whether eviction reached `HIGH_US` in the last batch that needed it.
     #[inline]
     pub fn was_high(&self) -> bool {
         self.spent_us >= HIGH_US
     }
 
-    /// Whether it has in the present batch.
+    /// Whether eviction has reached `HIGH_US` in the current batch.
     #[inline]
     pub fn is_high(&self, now: Now) -> bool {
         self.was_high() && self.batch_us == now.monotonic_us
     }
 }
 
-/// Record that the limit is kept, or is not this node's to enforce.
+/// Records that usage is within the limit, or that this node does not enforce the limit.
 pub fn note_limit_kept(keyspace: &Keyspace, server: &mut Server) {
     (server.pressure.reached_bytes, server.pressure.spent_us) = (charged_bytes(keyspace, server), 0);
     server.pressure.begin_read_overhead(keyspace);
 }
 
-/// Record that the limit may have been lowered. The memory that is in use now may be freed in slices.
+/// Records that the limit may have been lowered, so that the memory now in use may be freed in time slices.
 pub fn note_limit_changed(keyspace: &Keyspace, server: &mut Server) {
     server.clients.count_buffers(server.config.maxmemory > 0);
     server.pressure.end_read_overhead();
     (server.pressure.reached_bytes, server.pressure.spent_us) = (charged_bytes(keyspace, server), 0);
 }
 
-/// Bytes in use without client buffers and the heaps of scripts.
+/// Returns the memory in use, excluding client buffers and script heaps.
 #[inline]
 pub fn charged_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
     keyspace.used_bytes().saturating_sub(transient_bytes(server))
@@ -124,20 +128,21 @@ fn transient_bytes(server: &Server) -> u64 {
         + (server.scripts.machine_bytes() + server.functions.machine_bytes()) as u64
 }
 
-/// Whether more memory is in use than may be, and it is this node's to do something about it.
+/// Whether usage exceeds the limit and this node is currently allowed to evict.
 #[inline]
 pub fn is_exceeded(keyspace: &Keyspace, server: &Server) -> bool {
     let limit_bytes = server.config.maxmemory;
     limit_bytes > 0
         && charged_bytes(keyspace, server) > limit_bytes.saturating_add(server.pressure.read_overhead_bytes)
-        // A replica's keys are its primary's to evict, and a paused node changes nothing.
+        // A replica leaves eviction to its primary, and a paused node must not change data.
         && !server.topology.is_replica()
         && !server.replication.is_replica()
         && !server.pauses.are_any()
         && !server.scripts.are_busy()
 }
 
-/// Look anew how much the keys take that may not be evicted. Below half of the limit, that decides nothing.
+/// Re-estimates the size of the unevictable keys. This is skipped while usage is below half of the limit,
+/// where the estimate has no effect.
 pub fn measure_lasting(keyspace: &Keyspace, server: &mut Server) {
     let (limit_bytes, policy) = (server.config.maxmemory, server.config.maxmemory_policy);
     let matters = limit_bytes > 0 && keyspace.used_bytes() > limit_bytes >> DISPLACED_SHIFT;
@@ -145,8 +150,8 @@ pub fn measure_lasting(keyspace: &Keyspace, server: &mut Server) {
         if matters { lasting_bytes(keyspace, policy, &mut server.rng) } else { 0 };
 }
 
-/// How many bytes one client may have evicted for it: half of the limit, and no more than evicting all would make room for.
-/// Where nothing is evicted, all of the limit.
+/// Returns the maximum bytes that may be evicted for one client: half of the limit, but no more than eviction
+/// can actually free. Under `noeviction`, this is the whole limit.
 fn displaced_bytes_max(server: &Server) -> u64 {
     let limit_bytes = server.config.maxmemory;
     if server.config.maxmemory_policy == Policy::NoEviction {
@@ -161,15 +166,16 @@ fn backlog_bytes_max(server: &Server) -> u64 {
     if server.replication.backlog { server.config.backlog_bytes() } else { 0 }
 }
 
-/// How many bytes may be added at once: what is free, or as much as others may be evicted for. Nothing is evicted within a
-/// transaction or script, so what its commands have added before counts too.
+/// Returns the maximum bytes that a command may add: the free memory, or the amount that may be evicted for
+/// it. Nothing is evicted inside a transaction or script, so the memory added by its earlier commands counts
+/// too.
 pub fn added_bytes_max(keyspace: &Keyspace, server: &Server) -> u64 {
     let before_bytes = server.config.maxmemory.max(server.pressure.reached_bytes);
     request_bytes_max(keyspace, server, 0, charged_bytes(keyspace, server).saturating_sub(before_bytes))
 }
 
-/// How long a request may be of which `received_bytes` have come and are charged already. The client has queued
-/// `queued_bytes` before.
+/// Returns the maximum size of a request. `received_bytes` of it have already arrived and been charged, and
+/// the client has already queued `queued_bytes`.
 pub fn request_bytes_max(
     keyspace: &Keyspace,
     server: &Server,
@@ -194,23 +200,24 @@ pub fn may_store(keyspace: &Keyspace, server: &Server, total_bytes: u64, added_b
         || total_bytes <= limit_bytes && added_bytes <= added_bytes_max(keyspace, server)
 }
 
-/// Whether a client may have so many bytes in a transaction that is not run yet.
+/// Whether a client may queue `queued_bytes` in a pending transaction.
 #[inline]
 pub fn may_queue(keyspace: &Keyspace, server: &Server, queued_bytes: u64) -> bool {
     let limit_bytes = server.config.maxmemory;
     limit_bytes == 0
         || queued_bytes <= REQUEST_BYTES_MIN
         || queued_bytes <= displaced_bytes_max(server)
-        // What is free is more than evicting for the last request has left.
+        // More memory is free than the eviction for the last request would have left.
         || charged_bytes(keyspace, server) + REQUEST_BYTES_MIN <= limit_bytes
 }
 
-/// Bytes in use that do not count towards the limit.
+/// Returns the bytes in use that do not count towards the limit.
 pub fn uncounted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
     transient_bytes(server) + outgoing_bytes(keyspace, server)
 }
 
-/// Bytes that wait to be written to replicas, other nodes or files. Evicting would add to them.
+/// Returns the bytes waiting to be written to replicas, other nodes or files. Evicting keys would only
+/// increase them.
 fn outgoing_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
     keyspace.image_only_bytes()
         + server.images.pending_bytes()
@@ -219,10 +226,10 @@ fn outgoing_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
         + server.aof.sizes().waiting_bytes
 }
 
-/// Free what was removed, then evict, until the limit is kept or time is up.
+/// Frees lazily deleted data, then evicts keys, until usage is within the limit or the time budget runs out.
 ///
 /// # Errors
-/// [`NoCandidate`] when more memory is in use and the policy allows to evict no key that is there.
+/// [`NoCandidate`] if usage exceeds the limit and the policy allows no existing key to be evicted.
 #[cold]
 pub fn make_room(
     keyspace: &mut Keyspace,
@@ -241,7 +248,7 @@ pub fn make_room(
     let spent_us = *server.pressure.spent_in_batch(batch_us);
     let allowed_us =
         budget_us.map(|budget_us| budget_us.min((budget_us * BUDGETS_PER_BATCH).saturating_sub(spent_us)));
-    // It is never higher than here, before something is done about it.
+    // Memory usage peaks just before eviction.
     server.stats.memory_peak_bytes = server.stats.memory_peak_bytes.max(keyspace.used_bytes());
     let reached_bytes = server.pressure.reached_bytes;
     let start_us = monotonic_us();
@@ -263,7 +270,7 @@ pub fn make_room(
             break Ok(if over_bytes == 0 { Room::Enough } else { Room::Unfinished });
         }
         steps += 1;
-        // What was removed already is freed before anything else has to go.
+        // Free already deleted data before evicting anything.
         if keyspace.has_garbage() {
             keyspace.free_step(FREED_PER_STEP);
         } else if evictor.evict_one(keyspace, &mut server.rng).is_err() && !evict_rare(keyspace, policy) {
@@ -280,7 +287,8 @@ pub fn make_room(
     result
 }
 
-/// Whether the excess over the limit is small and has arisen without a write. The next write evicts for it.
+/// Whether the excess over the limit is small and was not caused by a write. If so, eviction is deferred to
+/// the next write.
 fn tolerate_read_overhead(keyspace: &Keyspace, server: &mut Server) -> bool {
     server.pressure.read_overhead_bytes = 0;
     if server.pressure.kept_at_dirty != Some(keyspace.stats.dirty) {
@@ -296,7 +304,7 @@ fn tolerate_read_overhead(keyspace: &Keyspace, server: &mut Server) -> bool {
     is_tolerated
 }
 
-/// Evict a key that is hard to find, as most others are protected.
+/// Falls back to a full search for an evictable key when most keys are protected.
 fn evict_rare(keyspace: &mut Keyspace, policy: Policy) -> bool {
     policy != Policy::NoEviction && keyspace.has_protected() && keyspace.evict_any(policy.is_volatile_only())
 }

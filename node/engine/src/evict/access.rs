@@ -1,8 +1,9 @@
-//! The 24 access bits of an entry: when it was last used, or how often.
+//! The 24 access bits of an entry, which record its recency or frequency for the eviction policy.
 //!
-//! LRU: the second of the last use, which wraps after 194 days; LRM: of the last change. LFU: sixteen bits with the minute
-//! of the last decay, which wrap after 45 days, and a counter of eight bits that grows logarithmically with the number of
-//! uses. S3-FIFO and W-TinyLFU: see [`s3fifo`](super::s3fifo) and [`tinylfu`](super::tinylfu).
+//! LRU stores the time of the last access in seconds, which wraps after 194 days. LRM stores the time of the
+//! last modification instead. LFU stores the minute of the last decay (16 bits, wraps after 45 days) and a
+//! logarithmic access counter (8 bits). For S3-FIFO and W-TinyLFU, see [`s3fifo`](super::s3fifo) and
+//! [`tinylfu`](super::tinylfu).
 //!
 //! Source: Redis documentation, "Key eviction".
 
@@ -17,38 +18,40 @@ use crate::keyspace::{EntryRef, HashedKey, NewValue};
 
 const LRU_RESOLUTION_MS: u64 = 1_000;
 const LRU_CLOCK_MASK: u32 = 0xff_ffff;
-/// What a new key's counter starts with, so that it is not evicted before it had the chance to be used again.
+/// Initial LFU counter of a new key, so that the key is not evicted before it has had a chance to be accessed
+/// again.
 pub const LFU_COUNT_INITIAL: u8 = 5;
 const MINUTE_MS: u64 = 60_000;
-/// A key in the small queue or window that is removed or resized by fewer bytes keeps its original weight there.
+/// Minimum size change that is accounted for. After a smaller resize or removal, a key keeps its original
+/// weight in the small queue or window.
 const RESIZE_BYTES_MIN: u64 = 1_024;
 
-/// Reads and writes access bits, by a time that is set once a turn.
+/// Encodes and decodes access bits, using a cached time that is updated once per event-loop iteration.
 #[derive(Debug)]
 pub struct AccessClock {
     tracked: Tracked,
     volatile_only: bool,
-    /// `lfu-log-factor`: the larger, the more uses it takes to saturate the counter.
+    /// `lfu-log-factor`: a larger factor means that more accesses are needed to saturate the counter.
     log_factor: u32,
-    /// `lfu-decay-time`: minutes after which the counter loses one; 0: never.
+    /// `lfu-decay-time`: minutes after which the counter is decremented; 0 disables decay.
     decay_minutes: u32,
-    /// Seconds, 24 bits.
+    /// The current time in seconds, truncated to 24 bits.
     lru_clock: u32,
     minutes: u16,
     rng: Rng,
-    /// What S3-FIFO knows; empty under another policy.
+    /// S3-FIFO state; empty under other policies.
     pub(super) queues: S3Fifo,
-    /// What W-TinyLFU knows; empty under another policy.
+    /// W-TinyLFU state; empty under other policies.
     pub(super) counts: TinyLfu,
-    /// The newest keys under these two.
+    /// The newest keys in insertion order, under S3-FIFO and W-TinyLFU.
     pub(super) arrivals: Arrivals,
     pub(super) influx: Influx,
-    /// The newest one, if it is a collection whose size is not known yet.
+    /// The newest key, if it is a collection whose size is not known yet.
     pub(super) unweighed: Option<Arrival>,
 }
 
 impl AccessClock {
-    /// A clock for LRU, at time 0, with Redis's default settings for LFU.
+    /// Creates an LRU clock at time 0, with Redis's default LFU settings.
     pub fn new(seed: u64) -> Self {
         Self {
             tracked: Tracked::Use,
@@ -66,15 +69,17 @@ impl AccessClock {
         }
     }
 
-    /// One that reads bits as this one does now, but knows nothing of keys that are gone.
+    /// Returns a copy that decodes access bits as this clock does now, but has no ghost entries.
     pub fn snapshot(&self) -> Self {
         let (rng, counts) = (self.rng.clone(), self.counts.snapshot());
         let (queues, arrivals, influx) = (S3Fifo::default(), Arrivals::default(), self.influx.emptied());
         Self { rng, counts, queues, arrivals, influx, ..*self }
     }
 
-    /// Set what the policy and the settings `lfu-log-factor` and `lfu-decay-time` say. Bits written before a change
-    /// between LRU and LFU are misread afterwards, until they are written again. To S3-FIFO they are the oldest keys.
+    /// Applies the policy, `lfu-log-factor` and `lfu-decay-time`.
+    ///
+    /// After a switch between LRU and LFU, existing access bits are misinterpreted until they are rewritten.
+    /// S3-FIFO treats keys with bits from another policy as the oldest.
     pub fn configure(&mut self, policy: Policy, log_factor: u32, decay_minutes: u32) {
         if self.tracked != policy.tracked() {
             self.tracked = policy.tracked();
@@ -88,31 +93,31 @@ impl AccessClock {
         self.decay_minutes = decay_minutes;
     }
 
-    /// Set `maxmemory`, of which the newest keys get a share.
+    /// Sets `maxmemory`, of which the small queue or window gets a share.
     pub fn set_limit(&mut self, limit_bytes: u64) {
         self.influx.set_limit(limit_bytes);
     }
 
-    /// Set the time, in milliseconds on the monotonic clock.
+    /// Sets the current time, in milliseconds on the monotonic clock.
     #[inline]
     pub fn set_time(&mut self, now_ms: u64) {
         self.lru_clock = (now_ms / LRU_RESOLUTION_MS) as u32 & LRU_CLOCK_MASK;
         self.minutes = (now_ms / MINUTE_MS) as u16;
     }
 
-    /// Whether access bits count uses: RESTORE takes FREQ then, and else IDLETIME.
+    /// Whether access bits record frequency. If so, RESTORE applies FREQ; otherwise it applies IDLETIME.
     #[inline]
     pub fn counts_uses(&self) -> bool {
         matches!(self.tracked, Tracked::Frequency | Tracked::Queue | Tracked::Count)
     }
 
-    /// Whether access bits record changes, which [`touch`](Self::touch) does not note.
+    /// Whether access bits record the modification time, which [`touch`](Self::touch) does not update.
     #[inline]
     pub fn tracks_changes(&self) -> bool {
         self.tracked == Tracked::Change
     }
 
-    /// Start to load what is known of a key that is probably new.
+    /// Prefetches the ghost bucket of a key that is probably about to be inserted.
     #[inline]
     pub fn prefetch(&self, hash: u64) {
         match self.tracked {
@@ -122,7 +127,7 @@ impl AccessClock {
         }
     }
 
-    /// Access bits of a new key in this database, with an expiry or without.
+    /// Returns the access bits for a new key in database `db`. `expires` is true if the key has a TTL.
     #[inline]
     pub fn initial(&mut self, db: usize, key: &HashedKey<'_>, value: &NewValue<'_>, expires: bool) -> u32 {
         match self.tracked {
@@ -168,7 +173,7 @@ impl AccessClock {
         is_recent && (!self.volatile_only || entry.expiry_ms().is_some())
     }
 
-    /// Access bits of a key whose value is overwritten with `value`.
+    /// Returns the new access bits of a key whose value is overwritten with `value`.
     #[inline]
     pub fn overwrite(&mut self, old: EntryRef<'_>, value: &NewValue<'_>) -> u32 {
         if self.weighs_keys() {
@@ -180,7 +185,7 @@ impl AccessClock {
         self.change(old.access())
     }
 
-    /// Account for a key that was deleted or has expired.
+    /// Accounts for a key that was deleted or has expired.
     #[inline]
     pub fn note_removed(&mut self, entry: EntryRef<'_>) {
         if self.weighs_keys() {
@@ -191,7 +196,7 @@ impl AccessClock {
         }
     }
 
-    /// Account for a key that was evicted.
+    /// Accounts for a key that was evicted.
     #[inline]
     pub fn note_evicted(&mut self, entry: EntryRef<'_>) {
         if self.weighs_keys() {
@@ -212,7 +217,7 @@ impl AccessClock {
         }
     }
 
-    /// Access bits after one more use.
+    /// Returns the access bits after one more access.
     #[inline]
     pub fn touch(&mut self, bits: u32) -> u32 {
         match self.tracked {
@@ -224,7 +229,7 @@ impl AccessClock {
         }
     }
 
-    /// Access bits after a change, which is a use as well.
+    /// Returns the access bits after a modification, which also counts as an access.
     #[inline]
     pub fn change(&mut self, bits: u32) -> u32 {
         if self.tracked == Tracked::Change { self.lru_clock } else { self.touch(bits) }
@@ -240,14 +245,14 @@ impl AccessClock {
         self.lfu_bits(count)
     }
 
-    /// Milliseconds since the last use, in whole seconds.
+    /// Returns the idle time in milliseconds, with a resolution of one second.
     #[inline]
     pub fn idle_ms(&self, bits: u32) -> u64 {
         let seconds = self.lru_clock.wrapping_sub(bits) & LRU_CLOCK_MASK;
         u64::from(seconds) * LRU_RESOLUTION_MS
     }
 
-    /// How much a key is used, on the policy's own scale: the higher, the longer it stays.
+    /// Returns the access frequency on the policy's own scale. Keys with higher values are evicted later.
     #[inline]
     pub fn frequency(&self, bits: u32) -> u8 {
         match self.tracked {
@@ -257,7 +262,7 @@ impl AccessClock {
         }
     }
 
-    /// LFU's logarithmic counter as it is now.
+    /// Returns the logarithmic LFU counter after applying decay.
     #[inline]
     fn decayed(&self, bits: u32) -> u8 {
         let elapsed = u32::from(self.minutes.wrapping_sub((bits >> 8) as u16));
@@ -265,12 +270,12 @@ impl AccessClock {
         (bits as u8).saturating_sub(u8::try_from(decay).unwrap_or(u8::MAX))
     }
 
-    /// Access bits of a key that has been idle for `idle_seconds` (RESTORE IDLETIME).
+    /// Returns the access bits of a key that has been idle for `idle_seconds` (RESTORE IDLETIME).
     pub fn bits_idle_since(&self, idle_seconds: u32) -> u32 {
         self.lru_clock.wrapping_sub(idle_seconds) & LRU_CLOCK_MASK
     }
 
-    /// Access bits of a key that is used so much (RESTORE FREQ).
+    /// Returns the access bits of a key with the given `frequency` (RESTORE FREQ).
     pub fn bits_with_frequency(&mut self, frequency: u8) -> u32 {
         match self.tracked {
             Tracked::Queue => self.queues.admit_used(frequency),

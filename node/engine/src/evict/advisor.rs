@@ -1,17 +1,19 @@
-//! What the hit rate would be with another policy, or with more or less memory: told by shadow caches of some of the keys.
+//! Estimates the hit rate under other eviction policies and memory sizes, by replaying a sample of the keys
+//! in shadow caches.
 
 use super::policy::Policy;
 use super::shadow::Shadow;
 use crate::keyspace::{KEYS_PER_SAMPLE, Use, UseKind};
 
-/// Recorded requests after which the older half of what was counted is forgotten.
+/// Sampled requests per window. Two windows are kept, so the older half of the counts is dropped when a
+/// window fills up.
 const WINDOW_REQUESTS: u64 = 16_384;
-/// With fewer, nothing is said.
+/// Minimum number of sampled requests needed for an estimate.
 const REQUESTS_MIN: u64 = 1_024;
 const LESS: f64 = 0.75;
 const MORE: f64 = 1.25;
 
-/// What the shadows go by.
+/// Settings and statistics of the real cache, which are the inputs of the shadow caches.
 #[derive(Clone, Copy, Debug)]
 pub struct Conditions {
     pub policy: Policy,
@@ -19,46 +21,46 @@ pub struct Conditions {
     pub log_factor: u32,
     pub decay_minutes: u32,
     pub now_ms: u64,
-    /// Keys that there are.
+    /// Number of keys in the real keyspace.
     pub keys: u64,
-    /// Requests that found their key since the start, and those that did not.
+    /// Keyspace hits and misses since startup.
     pub hits: u64,
     pub misses: u64,
 }
 
-/// Requests for recorded keys in a stretch of time.
+/// Counts of requests for sampled keys during one measurement window.
 #[derive(Clone, Debug, Default)]
 struct Window {
     requests: u64,
-    /// What each shadow has found.
+    /// Hits of each shadow cache.
     shadow_hits: Vec<u64>,
-    /// All hits and misses when it began.
+    /// Total hits and misses of the real cache at the start of the window.
     begun: (u64, u64),
 }
 
-/// What a cache would do.
+/// The estimated hit rate for one policy and cache size.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Estimate {
     pub policy: Policy,
-    /// Its memory, by that of the present one.
+    /// Memory size relative to the real cache.
     pub size: f64,
-    /// Requests that would find their key, in percent.
+    /// Estimated hit rate in percent.
     pub hit_percent: f64,
 }
 
-/// Shadow caches, and what they have found.
+/// The shadow caches and their hit counts.
 #[derive(Debug, Default)]
 pub struct Advisor {
-    /// The first is the twin of the real cache: of its policy and size.
+    /// The first shadow is the baseline: it has the policy and size of the real cache.
     shadows: Vec<Shadow>,
-    /// For which policy they were chosen.
+    /// The real cache's policy when the shadows were created.
     policy: Policy,
-    /// The last window that is over, and the present one.
+    /// The previous window and the current one.
     windows: [Window; 2],
 }
 
 impl Advisor {
-    /// Let the shadows do what the real keyspace has done.
+    /// Replays accesses to the real keyspace in every shadow cache.
     pub fn follow(&mut self, uses: &[Use], conditions: &Conditions) {
         if self.policy != conditions.policy || self.shadows.is_empty() {
             self.begin(conditions);
@@ -90,31 +92,32 @@ impl Advisor {
         }
     }
 
-    /// Whether what is known is about this policy: after a change, it is about the one before until keys are used.
+    /// Whether the estimates apply to `policy`. After a policy change, they describe the old policy until
+    /// keys are accessed again.
     pub fn is_about(&self, policy: Policy) -> bool {
         self.policy == policy
     }
 
-    /// Forget everything.
+    /// Drops the shadow caches and their counts.
     pub fn stop(&mut self) {
         if !self.shadows.is_empty() {
             *self = Self::default();
         }
     }
 
-    /// Requests that found their key while the shadows were asked for the same ones, in percent. `None` as long as too little
-    /// is known. `hits` and `misses` as in [`Conditions`].
+    /// Returns the real cache's hit rate in percent over the measured windows, or `None` if there is too
+    /// little data. `hits` and `misses` are as in [`Conditions`].
     pub fn hit_percent(&self, hits: u64, misses: u64) -> Option<f64> {
         let [before, now] = &self.windows;
         let begun = if before.requests > 0 { before.begun } else { now.begun };
-        // CONFIG RESETSTAT may have come between.
+        // CONFIG RESETSTAT may have reset the counters in the meantime.
         let (hits, misses) = (hits.saturating_sub(begun.0), misses.saturating_sub(begun.1));
         let is_known = before.requests + now.requests >= REQUESTS_MIN && hits + misses > 0;
         is_known.then(|| percent(hits, hits + misses))
     }
 
-    /// What each policy would do with the same memory, and the present one with a quarter less or more. Nothing as long as
-    /// too little is known.
+    /// Returns estimates for the other policies at the same size, and for the current policy with 25% less
+    /// and 25% more memory. The result is empty while there is too little data.
     pub fn estimates(&self, hits: u64, misses: u64) -> Vec<Estimate> {
         let Some(present) = self.hit_percent(hits, misses) else { return Vec::new() };
         let [before, now] = &self.windows;
@@ -123,8 +126,9 @@ impl Advisor {
             let of = |window: &Window| window.shadow_hits.get(index).copied().unwrap_or_default();
             of(before) + of(now)
         };
-        // The recorded keys are more or less popular than all are, and so small a cache finds less than a large one. That
-        // holds for all shadows, and the twin shows by how much.
+        // Correct for sampling bias: the sampled keys may be more or less popular than average, and a very
+        // small cache has a lower hit rate than a large one. The bias affects all shadows, and the baseline
+        // shadow measures it.
         let correction = present - percent(found(0), requests);
         let estimate = |(index, shadow): (usize, &Shadow)| Estimate {
             policy: shadow.policy,
@@ -170,13 +174,13 @@ mod tests {
     const KEYS: u64 = 100_000;
     const REQUESTS: usize = 300_000;
 
-    /// The rank of a key asked for, by a Zipf distribution with an exponent of one.
+    /// Draws a key rank from a Zipf distribution with exponent 1.
     fn zipf(rng: &mut Rng) -> u64 {
         ((KEYS as f64).powf(rng.unit()) - 1.0) as u64
     }
 
-    /// Ask for keys of a cache with room for so many, storing what is not there; the hit rate of the later half in
-    /// percent.
+    /// Runs a cache-aside workload on a cache that holds `room` keys. Returns the hit rate of the second half
+    /// in percent, and the final stats.
     fn run(policy: Policy, room: u64, mut advisor: Option<&mut Advisor>) -> (f64, KeyspaceStats) {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
         let (mut evictor, mut rng) = (SampledEvictor::default(), Rng::from_seed(5));
@@ -185,7 +189,7 @@ mod tests {
         keyspace.effects.usage.record(advisor.is_some());
         let mut half = KeyspaceStats::default();
         for request in 0..REQUESTS {
-            // A second for each 20 000 requests.
+            // 20,000 requests per second.
             let now_ms = request as u64 / 20;
             keyspace.access_clock.set_time(now_ms);
             let name = zipf(&mut rng).to_string();
@@ -215,7 +219,7 @@ mod tests {
 
     #[test]
     fn recorded_keys_that_are_less_popular_than_all_do_not_speak_against_other_policies() {
-        // None of them is asked for twice, while the cache finds 40 % of all.
+        // No sampled key is requested twice, while the real cache has a hit rate of 40%.
         let (mut advisor, mut rng) = (Advisor::default(), Rng::from_seed(1));
         let (mut hits, mut misses) = (0, 0);
         for _ in 0..3_000 {
@@ -241,7 +245,7 @@ mod tests {
         assert!(advisor.is_about(Policy::AllKeysLru) && !advisor.is_about(Policy::AllKeysS3Fifo));
         let other = estimates.iter().find(|estimate| estimate.policy == Policy::AllKeysS3Fifo).unwrap();
         let (measured, _) = run(other.policy, 10_000, None);
-        // Of so small a cache, the shadows have some eighty keys.
+        // At this cache size, each shadow holds only about 80 keys.
         assert!((measured - other.hit_percent).abs() < 5.0, "{other:?}, not {measured}");
     }
 }

@@ -1,7 +1,8 @@
-//! The newest keys in the order in which they came: S3-FIFO's small queue, and W-TinyLFU's window.
+//! A FIFO queue of the newest keys: S3-FIFO's small queue and W-TinyLFU's window.
 //!
-//! Most keys that go are those that leave there. To know the next one saves looking at eight for it, and lets its memory be
-//! asked for in time. Nothing depends on it: a key that is missing here is found by sampling.
+//! Most victims are evicted as they leave this queue. Knowing the next victim avoids sampling eight keys per
+//! eviction and allows its memory to be prefetched. The queue is only a hint: a key that is missing from it
+//! is found by sampling.
 
 use std::collections::VecDeque;
 
@@ -10,23 +11,24 @@ use super::weight::weight;
 use crate::keyspace::{HashedKey, Keyspace, ORDER_BITS};
 use crate::slot::{SLOT_COUNT, SlotIndex};
 
-/// The queue is kept in pieces, so that it is never copied when it grows.
+/// Keys per chunk. The queue is stored in chunks so that it is never copied when it grows.
 const PIECE: usize = 64;
-/// Keys that are due are kept up to one part in so many of the queue's length.
+/// Overdue keys are retained up to `1 / DUE_PART` of the target length.
 const DUE_PART: usize = 8;
 /// How many keys ahead the slot's table, its cells and the entry are prefetched. Each stage reads what the previous one loaded.
 const TABLE_AHEAD: usize = 9;
 const CELLS_AHEAD: usize = 6;
 const ENTRY_AHEAD: usize = 3;
-/// Keys that are tried for one eviction. Those that were deleted meanwhile may be many.
+/// Maximum number of queued keys tried per eviction. Many of them may have been deleted in the meantime.
 pub const TRIES_MAX: usize = 64;
-/// Room for a key that is kept for the next one.
+/// Capacity that the key buffer retains for reuse.
 const KEY_BYTES_KEPT: usize = 256;
 
 const HASH_MASK: u64 = !0 << (64 - ORDER_BITS);
 const DB_BITS: u32 = 64 - ORDER_BITS - SLOT_COUNT.ilog2();
 
-/// Where a key is: the bits of its hash that a table goes by, its slot, and the lowest bits of its database's number.
+/// A packed reference to a key: the hash bits that tables order by, the slot, and the low bits of the
+/// database number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Arrival(u64);
 
@@ -40,48 +42,49 @@ impl Arrival {
         self.0 as usize % (1 << DB_BITS)
     }
 
-    /// The key without its name.
+    /// Returns the key's slot and hash, with an empty name.
     fn key(self) -> HashedKey<'static> {
         let slot = SlotIndex::new((self.0 >> DB_BITS) as u16 % SLOT_COUNT).expect("it is below their number");
         HashedKey { bytes: b"", slot, hash: self.0 & HASH_MASK }
     }
 }
 
-/// A queue of keys. One is due when [`set_length`](Self::set_length) others have come after it.
+/// A FIFO queue of keys. The oldest key is due to leave when the queue exceeds the length given to
+/// [`set_length`](Self::set_length).
 #[derive(Debug, Default)]
 pub struct Arrivals {
     pieces: VecDeque<Vec<Arrival>>,
-    /// How many of the first piece have left.
+    /// Number of keys already popped from the first chunk.
     left: usize,
     len: usize,
-    /// 0: none is noted.
+    /// Target length in keys; 0 disables the queue.
     length: usize,
     /// The part of the last evicted key's memory that new keys have not reused yet.
     freed_bytes: u64,
 }
 
 impl Arrivals {
-    /// Let the queue be so long; with 0 there is none.
+    /// Sets the target length in keys; 0 disables the queue.
     #[inline]
     pub fn set_length(&mut self, keys: u64) {
         self.length = keys as usize;
     }
 
-    /// Record the size of an evicted key.
+    /// Records the size of an evicted key.
     #[inline]
     pub fn note_freed(&mut self, bytes: u64) {
         self.freed_bytes = bytes;
     }
 
-    /// Record the size of a new key.
+    /// Records the size of a new key.
     #[inline]
     pub fn note_added(&mut self, bytes: u64) {
         self.freed_bytes = self.freed_bytes.saturating_sub(bytes);
     }
 
-    /// Note a new key. The oldest ones are forgotten if nobody takes them.
+    /// Appends a new key. Overdue keys are dropped if no eviction consumes them.
     pub fn push(&mut self, db: usize, key: &HashedKey<'_>) {
-        // Two go for one that comes: a queue that is to be shorter gets there.
+        // Drop up to two keys per push, so that the queue shrinks to a reduced target length.
         for _ in 0..2 {
             if self.len > 2 * self.length.min(PIECE) + self.length + self.length / DUE_PART {
                 self.pop();
@@ -99,7 +102,7 @@ impl Arrivals {
         self.length += usize::from(self.freed_bytes > 0);
     }
 
-    /// Whether the oldest key has to leave.
+    /// Whether the oldest key is due to leave the queue.
     #[inline]
     pub fn has_due(&self) -> bool {
         self.length > 0 && self.len > self.length
@@ -121,7 +124,8 @@ impl Arrivals {
     }
 }
 
-/// Count what the last command has put into a new collection: it was empty when it came.
+/// Accounts for the size of a collection that the last command created. The collection was still empty when
+/// it was queued.
 #[inline]
 pub fn weigh_newcomer(keyspace: &mut Keyspace) {
     if let Some(newest) = keyspace.access_clock.unweighed {
@@ -138,17 +142,18 @@ fn weigh(keyspace: &mut Keyspace, newest: Arrival) {
     keyspace.access_clock.unweighed = None;
 }
 
-/// A key that has left the queue.
+/// A key that was popped from the queue.
 pub struct Leaver<'a> {
     pub db: usize,
     pub key: HashedKey<'a>,
-    /// Its access bits. They are those of a newer key if it was deleted and has come again.
+    /// The key's access bits. If the key was deleted and recreated, these belong to the new entry.
     pub bits: u32,
-    /// Its [`weight`].
+    /// The key's [`weight`].
     pub bytes: u64,
 }
 
-/// Take the oldest key out of the queue; `None` if it is gone, or may not be evicted. Its name is kept in `name`.
+/// Pops the oldest key and copies its name into the buffer `name`. Returns `None` if the key no longer exists
+/// or is not evictable.
 pub fn take_oldest<'a>(keyspace: &mut Keyspace, scope: Scope, name: &'a mut Vec<u8>) -> Option<Leaver<'a>> {
     let oldest = keyspace.access_clock.arrivals.pop()?;
     let clock = &keyspace.access_clock;
@@ -188,7 +193,7 @@ mod tests {
         node
     }
 
-    /// Database and name of the keys that are due.
+    /// Pops all due keys and returns the database and name of each.
     fn due(node: &mut Node, scope: Scope) -> Vec<String> {
         let (keyspace, mut name, mut names) = (&mut node.core.keyspace, Vec::new(), Vec::new());
         while keyspace.access_clock.arrivals.has_due() {

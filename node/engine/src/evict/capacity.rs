@@ -1,6 +1,7 @@
-//! Estimates the bytes of all evictable keys, of which the small queue and the window get a share.
+//! Estimates the total size of all evictable keys. The small queue and the window are sized as a share of
+//! this total.
 //!
-//! `maxmemory` is only an upper bound: it also covers buffers, the replication backlog and keys that may not be evicted.
+//! `maxmemory` is only an upper bound: it also covers buffers, the replication backlog and unevictable keys.
 
 use super::sweep::Scope;
 use super::weight::weight;
@@ -9,7 +10,8 @@ use crate::keyspace::Keyspace;
 
 /// Keys per database in one sample.
 const SAMPLE_KEYS: usize = 32;
-/// The estimate is a moving average over this many samples. Until it has them, every eviction takes one.
+/// The estimate is a moving average over this many samples. Until that many exist, every eviction takes a
+/// sample.
 const SAMPLES: u32 = 64;
 /// Evictions between later samples. Within these bounds, the average spans one turnover of the keys.
 const EVICTIONS_PER_SAMPLE_MIN: u64 = 256;
@@ -27,7 +29,7 @@ pub struct Capacity {
 }
 
 impl Capacity {
-    /// Return the estimate, or 0 without a limit. Call once per eviction.
+    /// Returns the estimate in bytes, or 0 if there is no memory limit. Call once per eviction.
     #[inline]
     pub fn estimate(&mut self, keyspace: &Keyspace, scope: Scope, rng: &mut Rng) -> u64 {
         let limit_bytes = keyspace.access_clock.influx.limit_bytes();

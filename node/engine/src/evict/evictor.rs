@@ -1,31 +1,32 @@
-//! What an evictor does, whichever way it chooses.
+//! The interface shared by all eviction algorithms.
 
 use super::policy::Policy;
 use crate::clock::Rng;
 use crate::keyspace::Keyspace;
 
-/// Too much memory is in use, and no key may be evicted.
+/// The error returned when memory is over the limit and no key is evictable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoCandidate;
 
-/// Chooses the keys that go when memory runs short.
+/// Chooses and evicts keys when the memory limit is reached.
 pub trait Evictor {
-    /// Take over settings: the policy, and `maxmemory-samples`. Cheap when they are the same as before.
+    /// Applies the policy and `maxmemory-samples`. This is cheap if they are unchanged.
     fn configure(&mut self, policy: Policy, samples: usize);
 
-    /// Evict one key. What it held may be freed later, see [`Keyspace::free_step`].
+    /// Evicts one key. Its memory may be freed lazily; see [`Keyspace::free_step`].
     ///
-    /// [`Keyspace::evict`] refuses keys that are protected. An evictor that meets no others for some rounds gives up, and
-    /// its caller searches for one ([`Keyspace::evict_any`]).
+    /// [`Keyspace::evict`] rejects protected keys. An evictor that finds only protected keys for several
+    /// rounds gives up, and its caller falls back to a search ([`Keyspace::evict_any`]).
     ///
     /// # Errors
-    /// [`NoCandidate`] when it has found no key that the policy allows to evict.
+    /// [`NoCandidate`] if no key was found that the policy allows to be evicted.
     fn evict_one(&mut self, keyspace: &mut Keyspace, rng: &mut Rng) -> Result<(), NoCandidate>;
 }
 
-/// Microseconds that eviction may take at once, by `maxmemory-eviction-tenacity` (0 to 100); `None`: any time.
+/// Returns the time budget of one eviction cycle in microseconds for `maxmemory-eviction-tenacity` (0 to
+/// 100), or `None` for no limit.
 ///
-/// Redis's rule: 50 us a step up to 10, from there 15 % more a step, and no end at 100.
+/// As in Redis, the budget grows by 50 us per step up to 10, then by 15% per step, and is unlimited at 100.
 pub fn time_budget_us(tenacity: u32) -> Option<u64> {
     match tenacity {
         0..=10 => Some(50 * u64::from(tenacity)),

@@ -1,39 +1,39 @@
-//! Keys that were evicted a while ago, and how often they were used: two bytes each.
+//! The ghost queue: fingerprints and access counts of recently evicted keys, in two bytes per key.
 
 use crate::keyspace::prefetch;
 
-/// Ghosts of a bucket. With the bucket's epoch they fill a cache line.
+/// Ghost entries per bucket. Together with the bucket's epoch, they fill one cache line.
 const WAYS: usize = 31;
-/// The table is made anew when it should be larger or smaller by more than one part in so many.
+/// The table is rebuilt when the requested size differs from the current size by more than `1 / MISFIT_PART`.
 const MISFIT_PART: usize = 4;
 const USES_SHIFT: u32 = 12;
 const TAG_MASK: u16 = (1 << USES_SHIFT) - 1;
-/// What a ghost can say of the uses.
+/// The highest access count that a ghost entry can store.
 pub const USES_MAX: u8 = 15;
 
-/// A queue of a limited number of hashes, of which the oldest are forgotten.
+/// A bounded FIFO queue of key hashes that drops the oldest when it is full.
 ///
-/// It is many short queues, so that a look-up reads one cache line. How long a hash stays differs by a fifth or so, and
-/// one in 130 is found that was never put in.
+/// It is split into many short queues so that a lookup reads one cache line. As a result, retention varies by
+/// about 20%. The false positive rate is about 1 in 130.
 #[derive(Debug, Default)]
 pub struct Ghosts {
     buckets: Vec<Bucket>,
 }
 
-/// What is remembered of a key.
+/// The information retained about an evicted key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ghost {
     pub uses: u8,
-    /// About how many keys were evicted after it.
+    /// Approximate number of keys evicted since this one.
     pub later: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 #[repr(align(64))]
 struct Bucket {
-    /// Uses, and twelve bits of the hash; newest first, 0: none.
+    /// Each entry holds an access count and a 12-bit hash tag. Newest first; 0 marks an empty entry.
     ghosts: [u16; WAYS],
-    /// Uses are halved when an epoch ends.
+    /// The epoch in which the bucket was last aged. Access counts are halved once per epoch.
     epoch: u16,
 }
 
@@ -50,7 +50,7 @@ impl Bucket {
 }
 
 impl Ghosts {
-    /// Remember about so many.
+    /// Resizes the table to hold about `ghosts` entries.
     pub fn resize(&mut self, ghosts: u64) {
         let wanted = usize::try_from(ghosts).unwrap_or(usize::MAX).div_ceil(WAYS).max(1);
         let present = self.buckets.len();
@@ -58,23 +58,25 @@ impl Ghosts {
             return;
         }
         let old = std::mem::take(&mut self.buckets);
-        // A bucket is a range of hashes. Where one becomes several, each gets all of it: what does not belong there is
-        // never asked for, and soon gone. Where several become one, the first is kept.
+        // Each bucket covers a range of hashes. When a bucket is split, every new bucket gets a full copy:
+        // misplaced entries are never looked up and soon age out. When buckets are merged, only the first is
+        // kept.
         let inherited = |index: usize| old.get(index * present / wanted).copied().unwrap_or_default();
         self.buckets = (0..wanted).map(inherited).collect();
     }
 
-    /// Remember a hash and its uses, [`USES_MAX`] at most.
+    /// Inserts a hash with its access count, capped at [`USES_MAX`].
     pub fn insert(&mut self, hash: u64, uses: u8, epoch: u16) {
         let Some((bucket, tag)) = self.bucket(hash, epoch) else { return };
         bucket.ghosts.copy_within(..WAYS - 1, 1);
         bucket.ghosts[0] = tag | u16::from(uses.min(USES_MAX)) << USES_SHIFT;
     }
 
-    /// The ghost of a hash that is remembered; it is forgotten then.
+    /// Removes and returns the ghost entry for `hash`, if there is one.
     pub fn take(&mut self, hash: u64, epoch: u16) -> Option<Ghost> {
         let (bucket, tag) = self.bucket(hash, epoch)?;
-        // Most hashes are not there: all ghosts are compared at once, which a search that ends early can't be.
+        // Most lookups miss, so first compare all tags in a vectorizable pass. A search that exits early
+        // cannot be vectorized.
         if !bucket.ghosts.iter().fold(false, |found, ghost| found | (ghost & TAG_MASK == tag)) {
             return None;
         }
@@ -85,7 +87,7 @@ impl Ghosts {
         Some(Ghost { uses, later: (index * self.buckets.len()) as u64 })
     }
 
-    /// Start to load what is looked at for a hash.
+    /// Prefetches the bucket for `hash`.
     #[inline]
     pub fn prefetch(&self, hash: u64) {
         if let Some(bucket) = self.buckets.get(self.index(hash)) {
@@ -93,7 +95,7 @@ impl Ghosts {
         }
     }
 
-    /// The upper half of the hash chooses the bucket, the lowest bits are what is kept.
+    /// Returns the bucket index, taken from the upper half of the hash. The lowest bits form the tag.
     #[inline]
     fn index(&self, hash: u64) -> usize {
         (((hash >> 32) * self.buckets.len() as u64) >> 32) as usize

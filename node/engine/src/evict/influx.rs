@@ -8,15 +8,17 @@
 
 use std::collections::VecDeque;
 
-/// Checkpoints per `maxmemory` bytes of new keys, and the number that is retained.
+/// Checkpoints taken per `maxmemory` bytes of new keys. This is also the number of checkpoints retained.
 const CHECKPOINTS: usize = 256;
-/// Insertions and evictions may differ by this fraction of `maxmemory`, plus one large value, without implying growth.
+/// Inserted and evicted bytes may differ by `maxmemory / TOLERANCE_PART`, plus one large value, before the
+/// difference counts as growth.
 const TOLERANCE_PART: u64 = 64;
-/// The allowance for a large value shrinks by one byte for this many bytes that are added or freed.
+/// The allowance for a large value shrinks by one byte per `LARGEST_DECAY` bytes added or freed.
 const LARGEST_DECAY: u64 = 4;
-/// Deleted keys keep their position in the queue, so it may be longer than the cache has keys, by up to this factor.
+/// Deleted keys keep their position in the queue, so its length may exceed the number of keys in the cache,
+/// by at most this factor.
 const LENGTH_PER_KEY_MAX: u64 = 2;
-/// A computed length is reused until about this fraction of the queue has been replaced.
+/// A computed length is reused until about `1 / REUSE_PART` of the queue has been replaced.
 const REUSE_PART: u64 = 256;
 
 /// A result of [`Influx::length`], and how long it may be reused.
@@ -28,17 +30,17 @@ struct CachedLength {
     until: Totals,
 }
 
-/// Totals of everything that has joined the queue.
+/// Cumulative bytes and keys that have entered the queue.
 #[derive(Clone, Copy, Debug, Default)]
 struct Totals {
     bytes: u64,
     keys: u64,
 }
 
-/// Counts the keys and bytes that join the queue.
+/// Counts the keys and bytes that enter the queue.
 #[derive(Debug, Default)]
 pub struct Influx {
-    /// `maxmemory`; 0: no limit.
+    /// `maxmemory`, or 0 for no limit.
     limit_bytes: u64,
     now: Totals,
     /// Earlier totals, oldest first.
@@ -57,7 +59,7 @@ pub struct Influx {
 }
 
 impl Influx {
-    /// Set `maxmemory`; 0: no limit.
+    /// Sets `maxmemory`; 0 means no limit.
     pub fn set_limit(&mut self, limit_bytes: u64) {
         let before_bytes = if self.limit_bytes == 0 { self.now.bytes } else { self.limit_bytes };
         if limit_bytes != self.limit_bytes {
@@ -71,47 +73,47 @@ impl Influx {
         }
     }
 
-    /// `maxmemory`; 0: no limit.
+    /// Returns `maxmemory`, or 0 if there is no limit.
     #[inline]
     pub fn limit_bytes(&self) -> u64 {
         self.limit_bytes
     }
 
-    /// A new counter with the same limit.
+    /// Returns a new counter with the same limit.
     pub fn emptied(&self) -> Self {
         let mut empty = Self::default();
         empty.set_limit(self.limit_bytes);
         empty
     }
 
-    /// Count a key that joins the queue.
+    /// Counts a key that enters the queue.
     #[inline]
     pub fn join(&mut self, bytes: u64) {
         self.now.keys += 1;
         self.grow(bytes);
     }
 
-    /// Count growth of a key in the queue.
+    /// Counts the growth of a key in the queue.
     #[inline]
     pub fn grow(&mut self, bytes: u64) {
         self.advance(bytes);
         self.bypass(bytes);
     }
 
-    /// Count bytes that are stored outside the queue.
+    /// Counts bytes that are stored outside the queue.
     #[inline]
     pub fn bypass(&mut self, bytes: u64) {
         let tolerance = self.tolerance(bytes);
         self.balance_bytes = self.balance_bytes.saturating_sub_unsigned(bytes).max(-tolerance);
     }
 
-    /// Count bytes that leave the queue early, because a key in it was deleted, expired or shrank.
+    /// Counts bytes that leave the queue early because a queued key was deleted, expired or shrank.
     pub fn vacate(&mut self, bytes: u64) {
         self.vacant_bytes = (self.vacant_bytes + bytes).min(self.limit_bytes / 2);
         self.free(bytes);
     }
 
-    /// Count the bytes of an evicted key.
+    /// Counts the bytes of an evicted key.
     #[inline]
     pub fn free(&mut self, bytes: u64) {
         let tolerance = self.tolerance(bytes);
@@ -157,7 +159,8 @@ impl Influx {
         self.checkpoints.push_back(self.now);
     }
 
-    /// The number of newest keys that fill `share` of a cache with `keys` keys in `capacity_bytes`.
+    /// Returns how many of the newest keys fill the fraction `share` of a cache that holds `keys` keys in
+    /// `capacity_bytes`.
     ///
     /// If the capacity is unknown (0), all keys are assumed to have the same size.
     #[inline]
@@ -191,7 +194,8 @@ impl Influx {
         }
     }
 
-    /// The total of keys when the total of bytes was `bytes`, interpolated between two checkpoints.
+    /// Returns the cumulative key count at the point where the cumulative size was `bytes`, interpolated
+    /// between two checkpoints.
     #[inline]
     fn keys_at(&mut self, bytes: u64) -> Option<u64> {
         while self.checkpoints.get(self.cursor)?.bytes > bytes {
@@ -219,7 +223,7 @@ mod tests {
         influx
     }
 
-    /// Add keys to a full cache, and return the length of a queue of 16 MB.
+    /// Adds keys to a full cache and returns the length of a 16 MB queue.
     fn length_after(influx: &mut Influx, count: usize, bytes: u64) -> u64 {
         for _ in 0..count {
             influx.join(bytes);

@@ -1,15 +1,16 @@
-//! How much memory the keys take that a policy may not evict.
+//! Estimates the memory used by keys that the policy cannot evict.
 
 use super::policy::Policy;
 use crate::clock::Rng;
 use crate::keyspace::Keyspace;
 
-/// Keys of each database that are looked at.
+/// Keys sampled per database.
 const SAMPLES: usize = 64;
 
-/// Bytes of the keys that are protected, or lack the expiry that the policy asks for; by a few of them.
+/// Estimates by sampling the total bytes of keys that are protected or, under a volatile policy, have no TTL.
 ///
-/// All are taken to be as large as the middle one: a long queue among the few must not count for thousands.
+/// The median size is extrapolated rather than the mean, so that one long job queue in the sample does not
+/// count as thousands.
 pub fn lasting_bytes(keyspace: &Keyspace, policy: Policy, rng: &mut Rng) -> u64 {
     let volatile_only = policy.is_volatile_only();
     if !volatile_only && !keyspace.has_protected() {

@@ -1,4 +1,4 @@
-//! Eviction of the least used keys, as W-TinyLFU counts uses.
+//! W-TinyLFU victim selection: evicts the least frequently used keys.
 
 use super::arrivals::{Leaver, TRIES_MAX, take_oldest};
 use super::evictor::NoCandidate;
@@ -8,30 +8,32 @@ use super::tinylfu::TinyLfu;
 use super::weight::weight;
 use crate::keyspace::Keyspace;
 
-/// Times that keys are looked for, for one eviction. If all of them are protected, it gives up.
+/// Sampling rounds per eviction. The eviction fails if they find only protected keys.
 const ROUNDS_MAX: usize = 4;
-/// The round from which on a key of the window may go, if there is no other.
+/// The first round in which a key inside the window may be evicted, if there is no other candidate.
 const ROUNDS_PATIENT: usize = 1;
-/// While only keys go that leave the window, others are looked at after so many of them: counts are halved meanwhile.
+/// While all victims come from the window, the main cache is resampled after this many keys have left it,
+/// because counts are halved over time.
 const LEAVERS_PER_LOOK: u32 = 128;
-/// Further looks before a key goes that is used more than those that went lately. The least used may be few, and large.
+/// Extra samples taken before evicting a key that is used more often than recent victims. The least used keys
+/// may be few and large.
 const DOUBTS_MAX: usize = 4;
 
-/// Evicts by [`TinyLfu`].
+/// Selects victims according to [`TinyLfu`].
 #[derive(Debug, Default)]
 pub struct LeastUsedEvictor {
     sweep: Sweep,
     pool: EvictionPool,
-    /// Keys that have left the window since others were looked at.
+    /// Keys that have left the window since the last sample.
     leavers: u32,
-    /// That of the last one.
+    /// Buffer for the name of the last key that left the window.
     name: Vec<u8>,
-    /// About how often the keys were used that sampling has evicted lately.
+    /// Approximate access count of recent victims found by sampling.
     usual_uses: u8,
 }
 
 impl LeastUsedEvictor {
-    /// Evict one key; see [`Evictor::evict_one`](super::Evictor::evict_one).
+    /// Evicts one key; see [`Evictor::evict_one`](super::Evictor::evict_one).
     pub fn evict_one(
         &mut self,
         keyspace: &mut Keyspace,
@@ -48,7 +50,8 @@ impl LeastUsedEvictor {
         if self.evict_newcomer(keyspace, scope) { Ok(()) } else { self.evict_sampled(keyspace, scope) }
     }
 
-    /// Evict the key that leaves the window, unless another is known to be used less; false if none was evicted.
+    /// Evicts the key that is leaving the window, unless a sampled key is a better victim. Returns false if
+    /// nothing was evicted.
     fn evict_newcomer(&mut self, keyspace: &mut Keyspace, scope: Scope) -> bool {
         let knows_rivals = self.leavers < LEAVERS_PER_LOOK && self.pool.best().is_some();
         if !knows_rivals && keyspace.access_clock.arrivals.has_due() {
@@ -77,7 +80,7 @@ impl LeastUsedEvictor {
         false
     }
 
-    /// Look for keys that are used little: outside the window, or anywhere.
+    /// Samples keys into the eviction pool. Keys inside the window are skipped unless `anywhere` is set.
     fn look(&mut self, keyspace: &Keyspace, scope: Scope, anywhere: bool) {
         let Self { sweep, pool, .. } = self;
         let counts = &keyspace.access_clock.counts;
@@ -90,7 +93,7 @@ impl LeastUsedEvictor {
         self.leavers = 0;
     }
 
-    /// Evict the least used of the keys that were looked at.
+    /// Evicts the least frequently used of the sampled keys.
     fn evict_sampled(&mut self, keyspace: &mut Keyspace, scope: Scope) -> Result<(), NoCandidate> {
         for round in 0..ROUNDS_MAX {
             if round > 0 || self.sweep.is_due() {
@@ -106,7 +109,7 @@ impl LeastUsedEvictor {
                 keyspace.access_clock.prefetch(key.hash);
                 let Some(entry) = keyspace.database(candidate.db).find(&key) else { continue };
                 let (bits, is_in_scope) = (entry.access(), scope.has(entry));
-                // It may have been used since it was found.
+                // The key may have been accessed since it was sampled.
                 let is_as_before = keyspace.access_clock.counts.score(bits, weight(entry)) >= candidate.score;
                 if is_in_scope && is_as_before && keyspace.evict(candidate.db, &key) {
                     keyspace.access_clock.counts.evicted(bits, key.hash);
@@ -143,7 +146,7 @@ mod tests {
         let (used, unused): (Vec<_>, Vec<_>) =
             (2_100..2_800).filter(is_kept).partition(|index| index % 10 == 0);
         assert_eq!(used.len(), 70);
-        // One in 130 is taken for a ghost.
+        // About 1 in 130 new keys is a false positive in the ghost queue.
         assert!(unused.len() < 20, "{unused:?}");
     }
 }

@@ -1,6 +1,7 @@
-//! S3-FIFO and W-TinyLFU with values of very different sizes.
+//! Tests of S3-FIFO and W-TinyLFU with values of very different sizes.
 //!
-//! The heap counter is shared by all tests of the process, so [`Cache`] enforces its limit from the sizes of its own keys.
+//! The heap counter is shared by all tests in the process, so [`Cache`] enforces its limit from the sizes of
+//! its own keys.
 
 use std::collections::HashMap;
 
@@ -39,7 +40,8 @@ impl Cache {
         keyspace.database(0).find(&keyspace.hash_key(key.as_bytes())).map_or(0, |entry| entry.memory_bytes())
     }
 
-    /// Run `command`, in which `KEY` stands for `key` and `VALUE` for `bytes` bytes, and evict down to the limit.
+    /// Runs `command` with `KEY` replaced by `key` and `VALUE` by a string of length `bytes`, then evicts
+    /// down to the limit.
     fn write(&mut self, command: &str, key: &str, bytes: usize) {
         let value = vec![b'v'; bytes];
         let args = command.split(' ').map(|arg| match arg {
@@ -63,17 +65,17 @@ impl Cache {
         }
     }
 
-    /// Run `command` for the keys `prefix:0` to `prefix:count-1`.
+    /// Runs `command` for the keys `prefix:0` to `prefix:count-1`.
     fn fill(&mut self, command: &str, prefix: &str, count: usize, bytes: usize) {
         (0..count).for_each(|index| self.write(command, &format!("{prefix}:{index}"), bytes));
     }
 
-    /// How many keys with this prefix are stored.
+    /// Returns the number of stored keys with this prefix.
     fn count(&self, prefix: &str) -> usize {
         self.sizes.keys().filter(|key| key.starts_with(prefix)).count()
     }
 
-    /// Read 1,000 small keys and store the missing ones; returns the number of misses.
+    /// Reads 1,000 small keys and stores the missing ones. Returns the number of misses.
     fn read_hot_keys(&mut self) -> usize {
         let mut misses = 0;
         for key in (0..1_000).map(|index| format!("hot:{index}")) {
@@ -142,7 +144,8 @@ fn unread_large_values_do_not_displace_hot_small_keys() {
             cache.read_hot_keys();
             let mut misses = 0;
             for round in 0..16 {
-                // To S3-FIFO, a key that was written repeatedly is as hot as any other when eviction starts.
+                // When eviction starts, S3-FIFO treats a key that was written repeatedly as hot, so such
+                // histories need a warm-up.
                 let is_warm = history.len() == 1 || round >= 12;
                 misses += cache.read_hot_keys() * usize::from(is_warm);
                 for key in (0..40).map(|index| format!("once:{round}:{index}")) {

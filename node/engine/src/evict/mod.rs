@@ -1,4 +1,4 @@
-//! Eviction: which keys go when memory runs short.
+//! Eviction: choosing which keys to remove when `maxmemory` is reached.
 
 mod access;
 mod advisor;

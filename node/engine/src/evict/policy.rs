@@ -1,21 +1,21 @@
-//! The eviction policies, by Redis's names.
+//! The eviction policies (`maxmemory-policy`), named as in Redis.
 
 use std::fmt;
 
-/// Which keys are evicted when the memory limit is reached.
+/// Determines which keys are evicted when the memory limit is reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Policy {
-    /// None: commands that need memory fail.
+    /// Evicts nothing: commands that need memory fail.
     #[default]
     NoEviction,
     AllKeysLru,
     AllKeysLfu,
-    /// The longest unchanged key: reading does not count.
+    /// Evicts the least recently modified key. Reads do not count.
     AllKeysLrm,
     AllKeysRandom,
-    /// New keys have to prove themselves in a small queue, see [`super::s3fifo`].
+    /// S3-FIFO: new keys are on probation in a small queue. See [`super::s3fifo`].
     AllKeysS3Fifo,
-    /// The least used key that is not among the newest, see [`super::tinylfu`].
+    /// W-TinyLFU: evicts the least frequently used key outside a window of new keys. See [`super::tinylfu`].
     AllKeysWTinyLfu,
     VolatileLru,
     VolatileLfu,
@@ -23,45 +23,45 @@ pub enum Policy {
     VolatileRandom,
     VolatileS3Fifo,
     VolatileWTinyLfu,
-    /// The key that expires next.
+    /// Evicts the key with the shortest remaining TTL.
     VolatileTtl,
 }
 
-/// What the access bits of an entry record.
+/// The metric that an entry's access bits record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Tracked {
-    /// When it was last used.
+    /// Time of the last access (LRU).
     #[default]
     Use,
-    /// When it was last changed.
+    /// Time of the last modification (LRM).
     Change,
-    /// How often it is used.
+    /// Access frequency (LFU).
     Frequency,
-    /// Its place in a queue, and how often it was used there.
+    /// Queue position and access count in that queue (S3-FIFO).
     Queue,
-    /// How often it was used, and when it came.
+    /// Access count and insertion stamp (W-TinyLFU).
     Count,
 }
 
-/// By what a policy ranks keys.
+/// The order in which a policy evicts keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ranking {
-    /// Longest unused first.
+    /// Longest idle time first.
     Idle,
-    /// Least used first.
+    /// Least frequently used first.
     Frequency,
-    /// Next to expire first.
+    /// Shortest remaining TTL first.
     TimeToLive,
-    /// By chance.
+    /// Random order.
     Random,
-    /// Those at the ends of queues.
+    /// Keys at the tails of the S3-FIFO queues first.
     Queue,
-    /// Least used first, but for the newest.
+    /// Least frequently used first, except for keys in the W-TinyLFU window.
     Count,
 }
 
 impl Policy {
-    /// All policies. Redis's come first, in the order in which its error lists them.
+    /// All policies. Redis's policies come first, in the order in which its error message lists them.
     pub const ALL: [Policy; 14] = [
         Policy::VolatileLru,
         Policy::VolatileLfu,
@@ -90,12 +90,12 @@ impl Policy {
         names
     };
 
-    /// The policy of this name, in upper or lower case.
+    /// Returns the policy with this name, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|policy| policy.name().eq_ignore_ascii_case(name))
     }
 
-    /// The name in the configuration.
+    /// Returns the name used in `maxmemory-policy`.
     pub const fn name(self) -> &'static str {
         match self {
             Policy::NoEviction => "noeviction",
@@ -115,7 +115,7 @@ impl Policy {
         }
     }
 
-    /// Whether only keys with an expiry are evicted.
+    /// Whether only keys with a TTL are evicted.
     pub const fn is_volatile_only(self) -> bool {
         matches!(
             self,
@@ -129,7 +129,7 @@ impl Policy {
         )
     }
 
-    /// What the access bits of entries record.
+    /// Returns the metric that access bits record under this policy.
     pub const fn tracked(self) -> Tracked {
         match self {
             Policy::AllKeysLfu | Policy::VolatileLfu => Tracked::Frequency,
@@ -140,17 +140,17 @@ impl Policy {
         }
     }
 
-    /// Whether keys are evicted by the time of their last use, or change.
+    /// Whether keys are ranked by the time of their last access or modification (LRU and LRM).
     pub const fn is_by_time(self) -> bool {
         matches!(self.ranking(), Some(Ranking::Idle))
     }
 
-    /// Whether access bits count uses: OBJECT FREQ works, IDLETIME does not.
+    /// Whether access bits record frequency, so that OBJECT FREQ works and OBJECT IDLETIME does not.
     pub const fn counts_uses(self) -> bool {
         matches!(self.tracked(), Tracked::Frequency | Tracked::Queue | Tracked::Count)
     }
 
-    /// How candidates are ranked; `None` when nothing is evicted.
+    /// Returns the order in which candidates are evicted, or `None` for `noeviction`.
     pub const fn ranking(self) -> Option<Ranking> {
         Some(match self {
             Policy::NoEviction => return None,

@@ -1,35 +1,35 @@
-//! The eviction pool: the best candidates of several samplings.
+//! The eviction pool: the best candidates from several sampling rounds.
 
-/// Candidates that are kept: some more than are evicted from one look at the keys to the next.
+/// Pool capacity. It exceeds the number of keys evicted between two sampling rounds.
 const POOL_SIZE: usize = 24;
-/// With so many, only one that is better than the worst is kept. Filling up with worse ones would have most of them pushed out
-/// again at once, and keeping a key costs more than looking at it.
+/// Once the pool has this many candidates, a key is added only if it outscores the worst one. Worse keys
+/// would mostly be displaced right away, and inserting a key costs more than scoring it.
 const PLENTY: usize = 12;
-/// Room for a key that is kept for the next one.
+/// Capacity that a candidate's key buffer retains for reuse.
 const KEY_BYTES_KEPT: usize = 256;
 
-/// A key that may be evicted.
+/// A candidate for eviction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Candidate {
-    /// The higher, the better to be evicted.
+    /// Candidates with higher scores are evicted first.
     pub score: u64,
     pub db: usize,
     pub key: Vec<u8>,
-    /// Where its entry lay.
+    /// Address of the entry when it was sampled, used to detect duplicates.
     address: usize,
 }
 
-/// The best candidates so far, worst first. Sampling over several rounds comes closer to the true order of all keys
-/// than each round's best alone.
+/// The best candidates so far, sorted worst first. Keeping candidates across rounds approximates the true
+/// order of all keys better than taking the best of each round.
 #[derive(Debug, Default)]
 pub struct EvictionPool {
     candidates: Vec<Candidate>,
-    /// Those that were taken out, for their room.
+    /// Removed candidates, kept so that their key buffers can be reused.
     taken: Vec<Candidate>,
 }
 
 impl EvictionPool {
-    /// Consider a key, whose entry lies at `address`.
+    /// Adds a key to the pool if its score is high enough. `address` is the address of its entry.
     #[inline]
     pub fn offer<'a>(&mut self, score: u64, db: usize, address: usize, key: impl FnOnce() -> &'a [u8]) {
         if self.candidates.len() < PLENTY || score > self.candidates[0].score {
@@ -40,12 +40,13 @@ impl EvictionPool {
     fn keep(&mut self, score: u64, db: usize, address: usize, key: &[u8]) {
         let place = self.candidates.partition_point(|candidate| candidate.score < score);
         let full = self.candidates.len() == POOL_SIZE;
-        // Keys are seldom compared, which takes longer. If another one lay there, this one's turn comes again.
+        // Compare addresses because comparing keys is slower. If the address belonged to a different key,
+        // this key is skipped until it is sampled again.
         if self.candidates.iter().any(|candidate| candidate.address == address) {
             return;
         }
         let kept = if full {
-            // The worst one makes room.
+            // Replace the worst candidate.
             self.candidates[..place].rotate_left(1);
             &mut self.candidates[place - 1]
         } else {
@@ -58,18 +59,19 @@ impl EvictionPool {
         kept.key.extend_from_slice(key);
     }
 
-    /// The best candidate.
+    /// Returns the candidate with the highest score.
     pub fn best(&self) -> Option<&Candidate> {
         self.candidates.last()
     }
 
-    /// Take the best candidate out. Its key may be gone or have been used meanwhile.
+    /// Removes and returns the best candidate. Its key may have been deleted or accessed since it was
+    /// sampled.
     pub fn take_best(&mut self) -> Option<&Candidate> {
         self.taken.push(self.candidates.pop()?);
         self.taken.last()
     }
 
-    /// Forget all, when scores mean something else from now on.
+    /// Discards all candidates. Call this when the meaning of scores changes.
     pub fn clear(&mut self) {
         self.candidates.clear();
     }

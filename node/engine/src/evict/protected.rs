@@ -1,23 +1,24 @@
-//! Keys that are never evicted, by their names.
+//! Glob patterns for keys that are never evicted.
 
 use std::fmt;
 
 use crate::glob::Pattern;
 use crate::resp::split_words;
 
-/// The keys that `eviction-protect` names.
+/// The key patterns of the `eviction-protect` setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Protected {
     patterns: Vec<Pattern>,
-    /// As it was given, to be shown.
+    /// The original text of the setting, for display.
     text: String,
 }
 
 impl Protected {
-    /// Patterns with blanks between them, or in quotes.
+    /// Parses a space-separated list of patterns, each optionally quoted.
     ///
     /// # Errors
-    /// A quote has no end, or a comma stands where it may be meant to separate patterns: those would protect nothing.
+    /// If a quote is unbalanced, or if there is an unescaped comma. Such a comma was probably meant as a
+    /// separator, and the resulting pattern would protect nothing.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         let words = split_words(text.as_bytes()).ok_or("Unbalanced quotes in configuration line")?;
         if has_bare_comma(text) {
@@ -33,21 +34,21 @@ impl Protected {
         self.patterns.is_empty()
     }
 
-    /// Whether every key is.
+    /// Whether every key is protected.
     pub fn has_all(&self) -> bool {
         self.patterns.iter().any(|pattern| pattern.text() == b"*")
     }
 
-    /// Whether the key of this name is.
+    /// Whether `key` is protected.
     #[inline]
     pub fn has(&self, key: &[u8]) -> bool {
         self.patterns.iter().any(|pattern| pattern.matches(key))
     }
 }
 
-/// Whether there is a comma that is neither in brackets nor behind a backslash.
+/// Whether `text` contains a comma that is neither inside brackets nor escaped with a backslash.
 fn has_bare_comma(text: &str) -> bool {
-    // Behind the last closing bracket, an opening one is a character like others.
+    // After the last closing bracket, an opening bracket is a literal character.
     let tail_bytes = text.rsplit(']').next().map_or(0, str::len);
     let mut rest = text.chars();
     while let Some(character) = rest.next() {

@@ -1,4 +1,4 @@
-//! Eviction from the ends of S3-FIFO's queues.
+//! S3-FIFO victim selection: evicts from the tail of the small queue or the main queue.
 
 use super::arrivals::{Leaver, TRIES_MAX, take_oldest};
 use super::evictor::NoCandidate;
@@ -7,26 +7,27 @@ use super::s3fifo::{Place, S3Fifo};
 use super::sweep::{Scope, Sweep};
 use crate::keyspace::Keyspace;
 
-/// Times that keys are looked for, for one eviction. If all of them are protected, it gives up.
+/// Sampling rounds per eviction. The eviction fails if they find only protected keys.
 const ROUNDS_MAX: usize = 4;
-/// The round from which on a key may go that is not at the end of the small queue, if there is no other.
+/// The first round in which a key that has not reached the tail of the small queue may be evicted, if there
+/// is no other candidate.
 const ROUNDS_PATIENT: usize = 1;
-/// Keys that go on instead of being evicted, at most: then one goes although it is used. Otherwise a full cache of keys
-/// that are all used would be gone through up to three times at once.
+/// Maximum number of keys reinserted during one eviction. After that, a key is evicted even if it was
+/// accessed. Without this limit, one eviction could traverse a cache full of hot keys up to three times.
 const SPARED_MAX: usize = 64;
 
-/// Evicts by [`S3Fifo`].
+/// Selects victims according to [`S3Fifo`].
 #[derive(Debug, Default)]
 pub struct QueueEvictor {
     sweep: Sweep,
     small: EvictionPool,
     main: EvictionPool,
-    /// That of the key which has left the small queue last.
+    /// Buffer for the name of the last key that left the small queue.
     name: Vec<u8>,
 }
 
 impl QueueEvictor {
-    /// Evict one key; see [`Evictor::evict_one`](super::Evictor::evict_one).
+    /// Evicts one key; see [`Evictor::evict_one`](super::Evictor::evict_one).
     pub fn evict_one(
         &mut self,
         keyspace: &mut Keyspace,
@@ -42,7 +43,8 @@ impl QueueEvictor {
         if self.evict_newcomer(keyspace, scope) { Ok(()) } else { self.evict_sampled(keyspace, scope) }
     }
 
-    /// Evict the first of the keys that are due to leave the small queue and were not used there; false if there is none.
+    /// Evicts the first key that is due to leave the small queue and does not qualify for promotion. Returns
+    /// false if there is none.
     fn evict_newcomer(&mut self, keyspace: &mut Keyspace, scope: Scope) -> bool {
         for _ in 0..TRIES_MAX {
             if !keyspace.access_clock.arrivals.has_due() {
@@ -66,14 +68,15 @@ impl QueueEvictor {
         false
     }
 
-    /// Evict a key from the end of the main queue, or one that was left behind in the small one.
+    /// Evicts a sampled key: one from the tail of the main queue, or an overdue one from the small queue.
     fn evict_sampled(&mut self, keyspace: &mut Keyspace, scope: Scope) -> Result<(), NoCandidate> {
         let mut spared = 0;
         for round in 0..ROUNDS_MAX {
             if round > 0 || self.sweep.is_due() {
                 self.look(keyspace, scope);
             }
-            // Keys of the main queue that have all gone on are no sign that it has no others.
+            // Even if all sampled keys of the main queue were reinserted, the queue may still hold other
+            // victims.
             let is_last = round + 1 == ROUNDS_MAX;
             let any = is_last || (round >= ROUNDS_PATIENT && self.main.best().is_none());
             while let Some(candidate) = self.next(&keyspace.access_clock.queues, any) {
@@ -83,7 +86,7 @@ impl QueueEvictor {
                 let (bits, is_in_scope) = (entry.access(), scope.has(entry));
                 let queues = &mut keyspace.access_clock.queues;
                 let place = queues.place(bits);
-                // It may have moved on since it was found, or be another one of the same name.
+                // Since it was sampled, the key may have been reinserted, or deleted and recreated.
                 if !is_in_scope || place.joined != joined(candidate) {
                     continue;
                 }
@@ -102,7 +105,7 @@ impl QueueEvictor {
         Err(NoCandidate)
     }
 
-    /// Look for keys at the ends of the queues.
+    /// Samples keys into the candidate pools of the two queues.
     fn look(&mut self, keyspace: &Keyspace, scope: Scope) {
         let Self { sweep, small, main, .. } = self;
         let queues = &keyspace.access_clock.queues;
@@ -113,7 +116,7 @@ impl QueueEvictor {
         });
     }
 
-    /// The next key that is to leave its queue: the small one's while that is too long.
+    /// Pops the next candidate, preferring the small queue while it is over its target length.
     fn next(&mut self, queues: &S3Fifo, any: bool) -> Option<&Candidate> {
         let small = self.small.best().map(|candidate| Place { is_main: false, joined: joined(candidate) });
         if small.is_some_and(|place| queues.is_due(place)) {
@@ -148,7 +151,7 @@ mod tests {
             indexes.filter(|index| node.run(&format!("EXISTS {index}")) == ":1\r\n").count()
         };
         assert_eq!(kept(4_900..5_000), 100);
-        // One in 130 is taken for a ghost.
+        // About 1 in 130 new keys is a false positive in the ghost queue.
         assert!(kept(4_800..4_899) < 10);
     }
 

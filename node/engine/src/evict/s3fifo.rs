@@ -1,10 +1,12 @@
-//! S3-FIFO: a key that is new waits in a small queue. If it is not used there, it goes, and a ghost remembers it. Others,
-//! and keys that come back while their ghost is there, move on to the main queue, from which they go when they have not
-//! been used for a whole round.
+//! S3-FIFO state and access bits.
 //!
-//! Entries have no links. The 24 access bits of an entry say which queue it is in, how often it was used (up to three
-//! times), and when it joined: that is its rank, as nothing leaves a queue but at its end. The main queue's end is found
-//! by sampling, the small one's in [`arrivals`](super::arrivals).
+//! A new key enters a small probationary queue. If it is not accessed twice there, it is evicted and recorded
+//! in the ghost queue. Otherwise it is promoted to the main queue, as is a key that is inserted again while
+//! it has a ghost entry. A key is evicted from the main queue when it reaches the tail with no accesses left.
+//!
+//! Entries are not linked into lists. The 24 access bits of an entry hold its queue, its access count (up to
+//! 3) and an insertion stamp. The stamp gives its rank, because keys leave a queue only at the tail. The tail
+//! of the main queue is found by sampling, and that of the small queue in [`arrivals`](super::arrivals).
 //!
 //! Source: Yang, Zhang, Qiu, Yue and Rashmi, "FIFO queues are all you need for cache eviction", SOSP 2023.
 
@@ -16,41 +18,42 @@ const MAIN: u32 = 0b100;
 const STAMP_SHIFT: u32 = 3;
 const STAMP_MASK: u64 = (1 << 21) - 1;
 
-/// Uses in the small queue that a key needs to move on.
+/// Accesses that a key needs in the small queue to be promoted to the main queue.
 const USES_TO_MOVE_ON: u32 = 2;
-/// The small queue gets one byte in so many. With the paper's ten, keys that are used in bursts are found far less often
-/// than by LRU, and others hardly more often.
+/// The small queue gets `1 / SMALL_PART` of the bytes. With the paper's 1/10, bursty workloads have a much
+/// lower hit rate than under LRU, and other workloads gain very little.
 const SMALL_PART: u64 = 7;
-/// Keys of a queue are told apart by as many stamps at most: all stamps are a few times as many.
+/// Maximum number of distinct stamps across a queue. The stamp range is several times larger, which makes
+/// wraparound safe.
 const RANKS_MAX: u64 = 1 << 19;
-/// Clocks count in fractions of a stamp.
+/// Clock units per stamp: the clocks are fixed-point numbers.
 const STAMP: u64 = 1 << 16;
-/// Without an eviction while so many times the small queue's length has joined, it begins anew.
+/// The small queue is reset if this many times its length is inserted without an eviction.
 const QUIET_LENGTHS: u64 = 5;
-/// Stands before the main queue's clock: keys that were there before it began are older.
+/// Offset added to main queue stamps, so that keys that predate the main queue rank as older.
 const MAIN_START: u64 = 1 << 40;
 
-/// Which queue a key is in, and since when.
+/// The queue that a key is in, and when it was enqueued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     pub is_main: bool,
-    /// The lower, the nearer to the queue's end.
+    /// The enqueue stamp. Lower values are closer to the tail.
     pub joined: u64,
 }
 
-/// What is known beside the keys' own bits.
+/// Global S3-FIFO state, in addition to the access bits of each entry.
 #[derive(Debug)]
 pub struct S3Fifo {
-    /// How far a queue's clock goes on with each key that joins.
+    /// Amount by which a queue's clock advances per enqueued key.
     step: u64,
     small_clock: u64,
     main_clock: u64,
-    /// How many stamps the small queue is long.
+    /// Length of the small queue, in stamps.
     small_length: u64,
-    /// Keys that joined the small queue before this stamp count as the main queue's, as its oldest: nothing was evicted
-    /// then, so that they did not have to prove themselves.
+    /// Keys that entered the small queue before this stamp are treated as the oldest keys of the main queue.
+    /// Nothing was being evicted at the time, so they skip probation.
     small_start: u64,
-    /// The small queue's stamp when a key was last evicted.
+    /// The small queue's stamp at the last eviction.
     last_evicted: u64,
     pub(super) ghosts: Ghosts,
 }
@@ -70,7 +73,8 @@ impl Default for S3Fifo {
 }
 
 impl S3Fifo {
-    /// Make ready for an eviction: one of `keys` keys in `capacity_bytes`. Returns how many the small queue has.
+    /// Prepares to evict from a cache of `keys` keys in `capacity_bytes`. Returns the small queue's target
+    /// length in keys.
     pub fn begin(&mut self, keys: u64, capacity_bytes: u64, influx: &mut Influx) -> u64 {
         let small_keys = influx.length(1.0 / SMALL_PART as f64, keys, capacity_bytes);
         self.step = (STAMP * RANKS_MAX / keys.max(1)).clamp(1, STAMP);
@@ -84,7 +88,7 @@ impl S3Fifo {
         small_keys
     }
 
-    /// Access bits of a new key. One that may not be evicted takes no place in the queue.
+    /// Returns the access bits for a new key. An unevictable key does not take up a position in the queue.
     pub fn admit(&mut self, hash: u64, evictable: bool) -> u32 {
         if evictable && self.ghosts.take(hash, 0).is_some() {
             return self.join_main(0);
@@ -93,7 +97,7 @@ impl S3Fifo {
         stamp(self.small_clock)
     }
 
-    /// Access bits of a key that is known to be used so much; see [`S3Fifo::frequency`].
+    /// Returns the access bits for a new key with a known `frequency`; see [`S3Fifo::frequency`].
     pub fn admit_used(&mut self, frequency: u8) -> u32 {
         let uses = |above: u32| (u32::from(frequency) - above).min(USES_MASK);
         if u32::from(frequency) >= MAIN {
@@ -103,45 +107,47 @@ impl S3Fifo {
         stamp(self.small_clock) | uses(0)
     }
 
-    /// Access bits after one more use.
+    /// Returns the access bits after one more access.
     #[inline]
     pub fn used(bits: u32) -> u32 {
         if bits & USES_MASK == USES_MASK { bits } else { bits + 1 }
     }
 
-    /// How much a key is used: up to 3 times in the small queue; 4 and more, since the last round, in the main queue.
+    /// Returns the frequency: the access count (0 to 3) for a key in the small queue, or 4 plus that count
+    /// for a key in the main queue.
     #[inline]
     pub fn frequency(bits: u32) -> u8 {
         (bits & (MAIN | USES_MASK)) as u8
     }
 
-    /// Where a key is.
+    /// Decodes a key's queue position from its access bits.
     #[inline]
     pub fn place(&self, bits: u32) -> Place {
         let is_main = bits & MAIN != 0;
         let now = if is_main { self.main_clock } else { self.small_clock } / STAMP;
         let age = now.wrapping_sub(u64::from(bits >> STAMP_SHIFT)) & STAMP_MASK;
         match now.checked_sub(age) {
-            // The bits are older than the queues: another policy wrote them.
+            // The bits predate the queues, so another policy wrote them.
             None => Place { is_main: true, joined: 0 },
             Some(joined) if is_main => Place { is_main, joined: MAIN_START + joined },
             Some(joined) => Place { is_main: joined < self.small_start, joined },
         }
     }
 
-    /// Whether the small queue is so long that a key at this place has to leave it.
+    /// Whether a key at this position has reached the tail of the small queue.
     #[inline]
     pub fn is_due(&self, place: Place) -> bool {
         !place.is_main && self.small_clock / STAMP - place.joined >= self.small_length
     }
 
-    /// Whether a key at this place is in the later half of the small queue, or beyond its end.
+    /// Whether a key at this position is in the older half of the small queue, or past its tail.
     #[inline]
     pub fn has_waited(&self, place: Place) -> bool {
         !place.is_main && self.small_clock / STAMP - place.joined >= self.small_length / 2
     }
 
-    /// What becomes of a key at the end of its queue: it joins the main queue with these access bits, or it goes (`None`).
+    /// Handles a key at the tail of its queue. Returns its new access bits if it is promoted to or reinserted
+    /// into the main queue, or `None` if it should be evicted.
     pub fn go_on(&mut self, bits: u32) -> Option<u32> {
         let uses = bits & USES_MASK;
         if self.place(bits).is_main {
@@ -151,7 +157,7 @@ impl S3Fifo {
         }
     }
 
-    /// Remember a key that was evicted, if it was from the small queue.
+    /// Records an evicted key in the ghost queue if it came from the small queue.
     pub fn evicted(&mut self, place: Place, hash: u64) {
         if !place.is_main {
             self.ghosts.insert(hash, 0, 0);

@@ -1,4 +1,5 @@
-//! Redis's way to evict: the best of a few keys, whichever they are.
+//! Sampled eviction as in Redis: evicts the best candidate from a small sample of keys. S3-FIFO and W-TinyLFU
+//! are delegated to their own evictors.
 
 use super::access::AccessClock;
 use super::capacity::Capacity;
@@ -11,14 +12,14 @@ use super::sweep::{Scope, Sweep};
 use crate::clock::Rng;
 use crate::keyspace::{EntryRef, Keyspace};
 
-/// Keys that are drawn at random, one by one, until it gives up because all of them are protected.
+/// Random draws per eviction. The eviction fails if they find only protected keys.
 const DRAWS_MAX: usize = 16;
-/// Times that keys are looked for, for one eviction. If all of them are protected, it gives up.
+/// Sampling rounds per eviction. The eviction fails if they find only protected keys.
 const ROUNDS_MAX: usize = 4;
-/// Keys that S3-FIFO and W-TinyLFU look at for an eviction; more if `maxmemory-samples` says so.
+/// Minimum keys sampled per eviction under S3-FIFO and W-TinyLFU. A higher `maxmemory-samples` overrides it.
 const QUEUE_SAMPLES_MIN: usize = 8;
 
-/// Evicts by any policy, approximated by sampling.
+/// An evictor that approximates every policy by sampling.
 #[derive(Debug)]
 pub struct SampledEvictor {
     policy: Policy,
@@ -122,7 +123,7 @@ impl SampledEvictor {
             while let Some(candidate) = pool.take_best() {
                 let key = keyspace.hash_key(&candidate.key);
                 let Some(entry) = keyspace.database(candidate.db).find(&key) else { continue };
-                // It may have been used, or lost its expiry, since it was found.
+                // The key may have been accessed, or lost its TTL, since it was sampled.
                 let is_as_before = score(entry, ranking, &keyspace.access_clock) >= candidate.score;
                 if is_as_before && scope.has(entry) && keyspace.evict(candidate.db, &key) {
                     return Ok(());
@@ -133,7 +134,7 @@ impl SampledEvictor {
     }
 }
 
-/// The higher, the sooner the key goes.
+/// Returns the eviction score. Keys with higher scores are evicted first.
 fn score(entry: EntryRef<'_>, ranking: Ranking, clock: &AccessClock) -> u64 {
     match ranking {
         Ranking::Idle => clock.idle_ms(entry.access()),

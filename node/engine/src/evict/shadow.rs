@@ -1,6 +1,6 @@
-//! Shadow caches: what a cache of another size or policy would have, of some of the keys.
+//! Shadow caches, which simulate another cache size or policy for a sample of the keys.
 //!
-//! A shadow is a keyspace without values, from which the evictors themselves evict.
+//! A shadow cache is a keyspace without values, managed by the real evictors.
 
 use super::evictor::Evictor;
 use super::policy::Policy;
@@ -9,16 +9,16 @@ use crate::clock::Rng;
 use crate::keyspace::{Keyspace, NewExpiry, NewValue, Use, UseKind};
 use crate::memory::count_heap_bytes;
 
-/// With this in front, all keys are in one slot: there are few of them.
+/// Hash tag that puts all shadow keys in one slot, since there are few of them.
 const TAG: &[u8] = b"{s}";
 const KEY_BYTES: usize = TAG.len() + size_of::<u64>();
-/// The expiry of keys that have one. When it is over is for the real keyspace to say.
+/// Expiry time for shadow keys that have a TTL. They are removed only when the real key expires.
 const FAR_MS: i64 = i64::MAX;
 
-/// A cache by a policy.
+/// A simulated cache with its own policy and size.
 pub struct Shadow {
     pub policy: Policy,
-    /// Its size, by that of the real one.
+    /// Size relative to the real cache.
     pub size: f64,
     keyspace: Keyspace,
     evictor: SampledEvictor,
@@ -32,7 +32,7 @@ impl std::fmt::Debug for Shadow {
 }
 
 impl Shadow {
-    /// An empty one.
+    /// Creates an empty shadow cache.
     pub fn new(policy: Policy, size: f64, seed: u64) -> Self {
         Self {
             policy,
@@ -43,23 +43,24 @@ impl Shadow {
         }
     }
 
-    /// Take over the settings, and the time in milliseconds on the monotonic clock.
+    /// Applies the eviction settings and the current time, in milliseconds on the monotonic clock.
     pub fn configure(&mut self, samples: usize, log_factor: u32, decay_minutes: u32, now_ms: u64) {
         self.evictor.configure(self.policy, samples);
         self.keyspace.access_clock.configure(self.policy, log_factor, decay_minutes);
         self.keyspace.access_clock.set_time(now_ms);
     }
 
-    /// Whether it has evicted something: what it lacks since is for the lack of room.
+    /// Whether the cache has evicted a key. From then on, its misses are capacity misses.
     pub fn is_full(&self) -> bool {
         self.keyspace.stats.evicted > 0
     }
 
-    /// Let a key be used here as it was used there, where there are `keys` in all; true if it was found.
+    /// Replays an access to the real keyspace and returns true on a hit. `keys` is the real key count, scaled
+    /// by the sampling rate.
     pub fn follow(&mut self, used: Use, keys: f64) -> bool {
         let before = self.keyspace.slab_bytes();
         let found = self.apply(used, keys);
-        // Slabs count where their keyspace does, and nobody asks this one.
+        // Slab memory is counted per keyspace, and nothing queries this one, so count it as heap memory.
         count_heap_bytes(before, self.keyspace.slab_bytes());
         found
     }
@@ -79,7 +80,7 @@ impl Shadow {
                 let bits = if used.kind == UseKind::Changed { clock.change(bits) } else { clock.touch(bits) };
                 self.keyspace.database_mut(0).set_access_bits(&key, bits);
             }
-            // Who misses a key stores it next. Had it been found, as here, that would not have happened.
+            // A client stores a key after a miss. The key exists here, so that write would not have happened.
             (UseKind::Created, Some(_)) | (UseKind::Miss, None) | (UseKind::Flushed, _) => {}
             (UseKind::Hit | UseKind::Created | UseKind::Changed, None) => {
                 let expiry = if used.expires { NewExpiry::At(FAR_MS) } else { NewExpiry::None };

@@ -1,54 +1,59 @@
-//! Going through all keys again and again, some at a time.
+//! Samples eviction candidates by scanning the keyspace cyclically, in batches.
 
 use crate::keyspace::{EntryRef, Keyspace};
 
-/// Evictions for which keys are looked at at once. Memory is waited for together then, and what is evicted is at hand.
+/// Evictions served by one batch of samples. Batching overlaps the cache misses, and the victims are still in
+/// the CPU cache when they are evicted.
 const EVICTIONS_PER_LOOK: usize = 8;
 
-/// Room for keys that are looked at: some more than that where there are several of the same place.
+/// Initial capacity for a batch. It is larger than the sample size because keys that share a scan position
+/// are returned together.
 const FOUND_EXPECTED: usize = 80;
 
-/// Where to go on. Every key is looked at equally often: random ones would leave some of the best candidates out for long.
+/// The position of the cyclic scan. It visits every key equally often, whereas random sampling would miss
+/// some of the best candidates for a long time.
 #[derive(Debug, Default)]
 pub struct Sweep {
-    /// For each database, the cursor of a scan through all keys.
+    /// The scan cursor of each database.
     cursors: Vec<u64>,
-    /// How many keys were looked at: the next one's rank among those with an expiry, which no scan finds alone.
+    /// Keys sampled so far. Used as the next rank among keys with a TTL, because a scan cannot select only
+    /// those.
     seen: u64,
-    /// Evictions for which enough were looked at.
+    /// Evictions remaining until the next batch.
     left: usize,
 }
 
-/// Which keys may be evicted, and how many of them are looked at.
+/// The set of evictable keys and the sample size.
 #[derive(Clone, Copy, Debug)]
 pub struct Scope {
-    /// Only those with an expiry.
+    /// Only keys with a TTL are evictable.
     pub volatile_only: bool,
-    /// For each that is evicted.
+    /// Keys sampled per eviction.
     pub samples: usize,
 }
 
 impl Scope {
-    /// The number of keys that may be evicted.
+    /// Returns the number of evictable keys.
     pub fn len(self, keyspace: &Keyspace) -> u64 {
         if self.volatile_only { keyspace.volatile_len() } else { keyspace.total_len() }
     }
 
-    /// Whether a key may be.
+    /// Whether `entry` is evictable.
     pub fn has(self, entry: EntryRef<'_>) -> bool {
         !self.volatile_only || entry.expiry_ms().is_some()
     }
 }
 
 impl Sweep {
-    /// Whether keys are to be looked at for the next eviction.
+    /// Counts one eviction and returns whether it needs a new batch of samples.
     pub fn is_due(&mut self) -> bool {
         let is_due = self.left == 0;
         self.left = self.left.saturating_sub(1);
         is_due
     }
 
-    /// Visit the next keys of each database, with its number, but for protected ones.
+    /// Calls `visit` with the database number and entry of the next keys in each database, skipping protected
+    /// keys.
     pub fn next(&mut self, keyspace: &Keyspace, scope: Scope, mut visit: impl FnMut(usize, EntryRef<'_>)) {
         let has_protected = keyspace.has_protected();
         let mut visit = |db, entry: EntryRef<'_>| {
@@ -63,11 +68,11 @@ impl Sweep {
             let database = keyspace.database(db);
             if !scope.volatile_only {
                 let mut found = Vec::with_capacity(FOUND_EXPECTED);
-                // Behind the last key comes the first.
+                // Wrap around after the last key.
                 for _ in 0..2 {
                     let left = samples.saturating_sub(found.len());
                     self.cursors[db] = database.scan(self.cursors[db], left, |entry| {
-                        // Waiting for all of them at once takes as long as for one.
+                        // Prefetch the whole batch, so that the cache misses overlap.
                         entry.prefetch();
                         found.push(entry);
                     });

@@ -1,13 +1,15 @@
-//! W-TinyLFU: the least used of the keys goes, but for those of the window: the newest, which have yet to prove
-//! themselves. Uses are counted beyond a key's eviction, and halved now and then. The window grows or shrinks as long as
-//! that brings more hits.
+//! W-TinyLFU state and access bits.
 //!
-//! The 24 access bits of an entry are the moment at which it came (16), the epoch of its count (4) and the count (4).
-//! What Caffeine keeps in lists and a sketch of all keys is found by sampling, in [`arrivals`](super::arrivals), and in
-//! ghosts of those that are gone: a hit changes nothing but its entry.
+//! The least frequently used key is evicted, except that the newest keys are protected in an admission
+//! window. Access counts outlive a key's eviction and are halved periodically. The window size adapts by hill
+//! climbing on the hit rate.
 //!
-//! Source: Einziger, Friedman and Manes, "TinyLFU: A highly efficient cache admission policy", ACM TOS 2017; Einziger,
-//! Eytan, Friedman and Manes, "Adaptive software cache management", Middleware 2018.
+//! The 24 access bits of an entry hold its insertion stamp (16 bits), the epoch of its count (4) and the
+//! count (4). Caffeine's lists and frequency sketch are replaced by sampling, [`arrivals`](super::arrivals)
+//! and ghost entries for evicted keys, so a hit modifies no entry but its own.
+//!
+//! Source: Einziger, Friedman and Manes, "TinyLFU: A highly efficient cache admission policy", ACM TOS 2017;
+//! Einziger, Eytan, Friedman and Manes, "Adaptive software cache management", Middleware 2018.
 
 use super::ghosts::{Ghosts, USES_MAX};
 use super::influx::Influx;
@@ -18,59 +20,61 @@ const EPOCH_MASK: u32 = 0xf;
 const STAMP_SHIFT: u32 = 8;
 const STAMP_MASK: u64 = 0xffff;
 
-/// Keys are told apart by as many stamps at most: all stamps are a few times as many.
+/// Maximum number of distinct stamps across all keys. The stamp range is several times larger, which makes
+/// wraparound safe.
 const RANKS_MAX: u64 = 1 << 13;
-/// The clock counts in fractions of a stamp.
+/// Clock units per stamp: the clock is a fixed-point number.
 const STAMP: u64 = 1 << 24;
-/// A score holds the clock in its low 40 bits, then the size class, then the uses.
+/// A score holds the insertion stamp in its low 40 bits, then the size class, then the inverted frequency.
 const SIZE_SHIFT: u32 = 40;
 const SCORE_SHIFT: u32 = 48;
 /// A size class spans this many powers of two.
 const SIZE_CLASS_BITS: u32 = 2;
-/// Ghosts for eight keys: they take less than four bytes a key.
+/// Ghost entries per eight keys, which costs less than four bytes per key.
 const GHOSTS_PER_8_KEYS: u64 = 15;
-/// Uses counted for each key until all counts are halved.
+/// All counts are halved when the number of counted accesses reaches this multiple of the key count.
 const USES_PER_EPOCH: u64 = 20;
-/// Requests for each key after which the window changes.
+/// The window is resized each time the number of requests reaches this multiple of the key count.
 const REQUESTS_PER_STEP: u64 = 2;
 const WINDOW_MIN: f64 = 0.01;
 const WINDOW_MAX: f64 = 0.8;
-/// The list of a larger window would take over three bytes for each key of the cache.
+/// The largest window that is tracked in a queue. A larger one would cost more than three bytes per key in
+/// the cache.
 const LISTED_SHARE_MAX: f64 = 1.0 / 3.0;
-/// By how much of the cache the window changes at first, and again when the share of hits has changed by
-/// `HITS_CHANGED`. Other steps are a little smaller than the one before.
+/// Initial hill-climbing step, as a fraction of the cache. The step decays with each adjustment, and is reset
+/// when the hit rate changes by `HITS_CHANGED` or more.
 const STEP: f64 = 0.0625;
 const STEP_DECAY: f64 = 0.98;
 const HITS_CHANGED: f64 = 0.05;
 
-/// What is known beside the keys' own bits.
+/// Global W-TinyLFU state, in addition to the access bits of each entry.
 #[derive(Debug)]
 pub struct TinyLfu {
-    /// How far the clock goes on with each new key.
+    /// Amount by which the clock advances per new key.
     step: u64,
     clock: u64,
-    /// Keys that may be evicted; 0: nothing was evicted so far.
+    /// Number of evictable keys, or 0 before the first eviction.
     keys: u64,
-    /// How many of them the window has.
+    /// Number of keys in the window.
     window_keys: u64,
-    /// Uses that were counted, and how often all counts were halved.
+    /// Accesses counted towards the next halving. `epoch` is the number of halvings so far.
     uses: u64,
     epoch: u16,
     window: Window,
     pub(super) ghosts: Ghosts,
 }
 
-/// The share of the cache that is left to new keys.
+/// The admission window: the share of the cache reserved for new keys, and the state for adapting it.
 #[derive(Debug)]
 struct Window {
     share: f64,
     step: f64,
     hits: u64,
     requests: u64,
-    /// Keys that were evicted before their second use, which came soon. Those of a loop, which is best served without a
-    /// window, are among them only once.
+    /// Keys that were evicted shortly before their second access. A key in a looping workload, which is best
+    /// served without a window, counts only once.
     near_misses: u64,
-    /// The share of hits until the last change.
+    /// Hit rate in the period before the last adjustment.
     hit_rate: f64,
 }
 
@@ -92,12 +96,14 @@ impl Default for TinyLfu {
 }
 
 impl Window {
-    /// Go on in the direction that has brought more hits, or turn round.
+    /// Takes one hill-climbing step: continues in the same direction if the hit rate did not drop, and
+    /// reverses otherwise.
     fn adapt(&mut self) {
         let hit_rate = self.hits as f64 / self.requests as f64;
         let change = hit_rate - self.hit_rate;
         let step = match change {
-            // A window that is far too short finds nothing, nor does one that is a step longer: hits don't show the way.
+            // A window that is far too small gets no hits, even after growing by one step, so the hit rate
+            // gives no gradient.
             _ if self.near_misses > self.hits => STEP,
             0.0.. => self.step,
             _ => -self.step,
@@ -109,12 +115,12 @@ impl Window {
 }
 
 impl TinyLfu {
-    /// One that reads access bits as this one does now, without the ghosts.
+    /// Returns a copy that decodes access bits as this instance does now, but has no ghost entries.
     pub fn snapshot(&self) -> Self {
         Self { clock: self.clock, step: self.step, epoch: self.epoch, ..Self::default() }
     }
 
-    /// Make ready for an eviction: one of `keys` keys in `capacity_bytes`.
+    /// Prepares to evict from a cache of `keys` keys in `capacity_bytes`.
     pub fn begin(&mut self, keys: u64, capacity_bytes: u64, influx: &mut Influx) {
         self.keys = keys;
         self.window_keys = influx.length(self.window.share, keys, capacity_bytes);
@@ -122,7 +128,7 @@ impl TinyLfu {
         self.ghosts.resize(keys * GHOSTS_PER_8_KEYS / 8);
     }
 
-    /// Access bits of a new key. One that may not be evicted takes no place in the window.
+    /// Returns the access bits for a new key. An unevictable key does not take up a position in the window.
     pub fn admit(&mut self, hash: u64, evictable: bool) -> u32 {
         if !evictable {
             return self.bits(1);
@@ -142,13 +148,13 @@ impl TinyLfu {
         self.admit_used(ghost.map_or(0, |ghost| ghost.uses) + 1)
     }
 
-    /// Access bits of a new key that is known to be used so often.
+    /// Returns the access bits for a new key with a known access count.
     pub fn admit_used(&mut self, uses: u8) -> u32 {
         self.clock += self.step;
         self.bits(uses.min(USES_MAX))
     }
 
-    /// Access bits after one more use.
+    /// Returns the access bits after one more access.
     #[inline]
     pub fn used(&mut self, bits: u32) -> u32 {
         self.window.hits += 1;
@@ -161,20 +167,22 @@ impl TinyLfu {
         bits & !((1 << STAMP_SHIFT) - 1) | self.with_epoch(count + 1)
     }
 
-    /// How often a key was used, halved with each epoch since.
+    /// Returns a key's access count, halved for each epoch since it was last updated.
     #[inline]
     pub fn frequency(&self, bits: u32) -> u8 {
         let halvings = u32::from(self.epoch).wrapping_sub(bits >> EPOCH_SHIFT) & EPOCH_MASK;
         ((bits & COUNT_MASK) >> halvings) as u8
     }
 
-    /// When a key came: it is in the window if that is less than [`window_length`](Self::window_length) ago.
+    /// Returns a key's age in stamps. The key is in the window if its age is less than
+    /// [`window_length`](Self::window_length).
     #[inline]
     pub fn age(&self, bits: u32) -> u64 {
         (self.clock / STAMP).wrapping_sub(u64::from(bits >> STAMP_SHIFT)) & STAMP_MASK
     }
 
-    /// The higher, the sooner a key goes: the least used first, of these the largest, then the newest.
+    /// Returns the eviction score. The highest score is evicted first: the least frequently used key, then
+    /// the largest, then the newest.
     #[inline]
     pub fn score(&self, bits: u32, bytes: u64) -> u64 {
         let size_class = u64::from(bytes.max(1).ilog2() / SIZE_CLASS_BITS);
@@ -182,29 +190,29 @@ impl TinyLfu {
         u64::from(USES_MAX - self.frequency(bits)) << SCORE_SHIFT | size_class << SIZE_SHIFT | came
     }
 
-    /// How often a key with this score was used.
+    /// Extracts the access count from a score.
     #[inline]
     pub fn uses_of(score: u64) -> u8 {
         USES_MAX - (score >> SCORE_SHIFT) as u8
     }
 
-    /// How many stamps the window is long.
+    /// Returns the length of the window in stamps.
     pub fn window_length(&self) -> u64 {
         self.window_keys * self.step / STAMP
     }
 
-    /// How many keys the window has, unless they are too many to be listed.
+    /// Returns the number of keys in the window, or 0 if the window is too large to track in a queue.
     pub fn listed_keys(&self) -> u64 {
         if self.window.share <= LISTED_SHARE_MAX { self.window_keys } else { 0 }
     }
 
-    /// Remember a key that was evicted.
+    /// Records an evicted key in the ghost queue.
     pub fn evicted(&mut self, bits: u32, hash: u64) {
         let uses = self.frequency(bits);
         self.ghosts.insert(hash, uses, self.epoch);
     }
 
-    /// Access bits of a key that comes now.
+    /// Returns the access bits for a key that is inserted now.
     fn bits(&self, count: u8) -> u32 {
         (((self.clock / STAMP) & STAMP_MASK) as u32) << STAMP_SHIFT | self.with_epoch(count)
     }

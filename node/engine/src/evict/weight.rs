@@ -1,15 +1,16 @@
-//! The size of a key with its value, as S3-FIFO and W-TinyLFU count it.
+//! The weight of a key: its approximate size including the value, as S3-FIFO and W-TinyLFU count it.
 
 use crate::collections::Object;
 use crate::keyspace::{EntryRef, NewValue, Value};
 
 /// Approximate bytes of an entry's header, table cell and allocator rounding.
 const OVERHEAD_BYTES: u64 = 32;
-/// Measuring a collection visits each of its nodes, so a longer one is estimated from its length.
+/// Measuring a collection visits each of its nodes, so the size of a collection with more members is
+/// estimated from its length.
 const MEASURED_MEMBERS_MAX: usize = 16_384;
 const MEMBER_BYTES: u64 = 64;
 
-/// Approximate bytes of a stored key.
+/// Returns the approximate size of a stored key and its value, in bytes.
 #[inline(always)]
 pub fn weight(entry: EntryRef<'_>) -> u64 {
     let value_bytes = match (entry.object(), entry.value()) {
@@ -21,7 +22,7 @@ pub fn weight(entry: EntryRef<'_>) -> u64 {
     OVERHEAD_BYTES + entry.key().len() as u64 + value_bytes
 }
 
-/// The [`weight`] that `key` will have with `value`.
+/// Returns the [`weight`] that `key` will have with `value`.
 #[inline]
 pub fn new_weight(key: &[u8], value: &NewValue<'_>) -> u64 {
     let value_bytes = match value {

@@ -1,53 +1,55 @@
-//! The keys that take the most memory: found when they are written, and by a slow walk over all others.
+//! Tracks the keys that use the most memory. They are detected on write and by a slow background scan.
 
 use super::summary::{KeyName, NAME_BYTES_MAX};
 use crate::keyspace::Keyspace;
 
-/// How many are known. More than are ever shown, as those that are removed make no room for forgotten ones at once.
+/// Number of keys tracked. It exceeds the number ever reported, because a deleted key is not immediately
+/// replaced by the next biggest.
 const KNOWN_MAX: usize = 128;
-/// Keys that wait to be measured. Those that find no room are left to the walk.
+/// Maximum number of keys waiting to be measured. Further keys are left to the background scan.
 const ASKED_MAX: usize = 32;
-/// Milliseconds between two looks at all that are known.
+/// Interval between measurements of all tracked keys.
 const MEASURE_INTERVAL_MS: u64 = 1_000;
-/// Keys that the walk looks at before it asks for the time.
+/// Keys scanned between two checks of the time budget.
 const KEYS_PER_CHECK: usize = 64;
 
-/// A key with the bytes that it takes, as MEMORY USAGE counts them.
+/// A key and its size in bytes, as reported by MEMORY USAGE.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BigKey {
     pub key: KeyName,
     pub bytes: u64,
 }
 
-/// The biggest keys, as far as they have been met.
+/// The biggest keys found so far.
 #[derive(Debug, Default)]
 pub struct BigKeys {
     known: Vec<BigKey>,
-    /// The bytes of the smallest, once there is room for no more.
+    /// Size of the smallest tracked key once the list is full; otherwise 0.
     least_bytes: u64,
     asked: Vec<KeyName>,
     measured_ms: i64,
     walk: Walk,
 }
 
-/// Where the walk over all keys goes on.
+/// Progress of the background scan.
 #[derive(Debug, Default)]
 struct Walk {
     db: usize,
     cursor: u64,
-    /// What [`state_of`] said when it began.
+    /// The result of [`state_of`] when the current scan started.
     begun_at: Option<(u64, u64)>,
-    /// The same of the last walk that came to the end: as long as it is so, there is nothing new.
+    /// The result of [`state_of`] when the last completed scan started. No new scan is needed while it is
+    /// unchanged.
     done_at: Option<(u64, u64)>,
 }
 
-/// What is another one as soon as keys have come, gone or changed.
+/// Returns a value that changes whenever a key is added, removed or modified.
 fn state_of(keyspace: &Keyspace) -> (u64, u64) {
     (keyspace.stats.dirty, keyspace.total_len())
 }
 
 impl BigKeys {
-    /// Note the size of a key.
+    /// Records the size of a key if it is among the biggest.
     #[inline]
     pub fn offer(&mut self, db: usize, name: &[u8], bytes: u64) {
         if bytes > self.least_bytes {
@@ -78,14 +80,14 @@ impl BigKeys {
         self.least_bytes = smallest.filter(|_| self.known.len() >= KNOWN_MAX).unwrap_or_default();
     }
 
-    /// Have a key measured that a large command was about, once that has run.
+    /// Schedules a key of a large command to be measured after the command has run.
     pub fn ask(&mut self, db: usize, name: &[u8]) {
         if self.asked.len() < ASKED_MAX && name.len() <= NAME_BYTES_MAX {
             self.asked.push(KeyName { db, name: name.to_vec() });
         }
     }
 
-    /// Measure what was asked about, and all that are known if that was some time ago.
+    /// Runs `measure` if any keys are pending or the measurement interval has elapsed.
     pub fn measure_now_and_then(&mut self, keyspace: &Keyspace, now_ms: i64) {
         // The clock may have been set back.
         if !self.asked.is_empty() || (now_ms - self.measured_ms).unsigned_abs() >= MEASURE_INTERVAL_MS {
@@ -93,7 +95,7 @@ impl BigKeys {
         }
     }
 
-    /// Measure all that are known or asked about; those that are gone are forgotten.
+    /// Measures all tracked and pending keys, and drops those that no longer exist.
     pub fn measure(&mut self, keyspace: &Keyspace, now_ms: i64) {
         self.measured_ms = now_ms;
         for key in std::mem::take(&mut self.asked) {
@@ -111,8 +113,8 @@ impl BigKeys {
         self.bound();
     }
 
-    /// Go on with the walk over all keys while there is time. When it has come to the end, it rests until something has
-    /// changed.
+    /// Continues the background scan while `has_time` returns true. After a complete pass, the scan pauses
+    /// until the keyspace changes.
     pub fn walk(&mut self, keyspace: &Keyspace, mut has_time: impl FnMut() -> bool) {
         let state = state_of(keyspace);
         if self.walk.begun_at.is_none() {
@@ -134,13 +136,13 @@ impl BigKeys {
         }
     }
 
-    /// All that are known, in no order.
+    /// Returns the tracked keys in no particular order.
     pub fn known(&self) -> &[BigKey] {
         &self.known
     }
 }
 
-/// The memory that a key takes; `None` if there is no such key, or it is another shard's.
+/// Returns a key's memory usage, or `None` if it does not exist or belongs to another shard.
 pub fn bytes_of(keyspace: &Keyspace, key: &KeyName, now_ms: i64) -> Option<u64> {
     if key.db >= keyspace.database_count() {
         return None;
@@ -161,7 +163,7 @@ mod tests {
         keyspace.stats.dirty += 1;
     }
 
-    /// The three biggest keys.
+    /// Returns the names of the three biggest keys.
     fn top(big: &BigKeys) -> Vec<String> {
         let mut known = big.known().to_vec();
         known.sort_by_key(|known| std::cmp::Reverse(known.bytes));
@@ -169,7 +171,7 @@ mod tests {
         known.iter().take(3).map(name).collect()
     }
 
-    /// Walk on to the end; how often it looked at the time.
+    /// Runs the scan to completion and returns the number of time checks.
     fn walk(big: &mut BigKeys, keyspace: &Keyspace) -> usize {
         let mut looks = 0;
         big.walk(keyspace, || {

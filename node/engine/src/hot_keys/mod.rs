@@ -1,5 +1,5 @@
-//! Which keys are used and written the most, and which are the biggest. A sample of the requests is looked at, at all times;
-//! HOTKEYS START has all of them counted for a while.
+//! Detects hot keys (the most read and most written) and big keys. Requests are sampled continuously; HOTKEYS
+//! START counts all of them for a limited time.
 
 mod big_keys;
 mod sampler;
@@ -13,32 +13,34 @@ pub use tally::{Metrics, Ran, Tally, TallyOptions, Totals};
 
 use summary::{Estimate, Summary};
 
-/// Keys with a count, of each kind of use. Whatever has more than a 256th of all uses is among them.
+/// Keys tracked per access type. Any key with more than 1/256 of all accesses is guaranteed to be tracked.
 const COUNTED_MAX: usize = 256;
-/// How far back counts reach: after so long, the third part of a use is left.
+/// Time constant of the exponential decay: after this long, an access has about a third of its original
+/// weight.
 const MEMORY_US: f64 = 5e6;
-/// A key that came just now is taken to be there for so long, as one use says nothing about a rate.
+/// Minimum age assumed for a newly tracked key, because a single access does not establish a rate.
 const AGE_US_MIN: u64 = 1_000_000;
-/// Samples that a key is named for: three, which have faded a little.
+/// Samples needed before a key is reported: three, allowing for some decay.
 const SAMPLES_MIN: f64 = 2.5;
-/// Uses that are left of a key when it is forgotten.
+/// A key is dropped when its count decays below this value.
 const FORGOTTEN: f64 = 0.05;
-/// Microseconds between two looks at the clock.
+/// Interval between decay steps.
 const TICK_US: u64 = 100_000;
-/// Keys of one request that are looked at: so many in any case, and at most. Each makes it wait half a microsecond.
+/// Lower and upper bound on the keys sampled from one multi-key request. Each key adds about 0.5 us of
+/// latency.
 const KEYS_MIN: usize = 8;
 const KEYS_MAX: usize = 128;
-/// Microseconds in which there is time for one more of them.
+/// The budget of sampled keys grows by one per this many microseconds.
 const KEY_INTERVAL_US: u64 = 125;
 
-/// What a request does with a key.
+/// The type of access to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Use {
     Read,
     Write,
 }
 
-/// How often a key is used.
+/// The read and write rates of a key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Usage {
     pub key: KeyName,
@@ -46,17 +48,17 @@ pub struct Usage {
     pub writes_per_s: f64,
 }
 
-/// What a node knows of its hot and big keys.
+/// A node's hot key and big key statistics.
 #[derive(Debug)]
 pub struct HotKeys {
     pub sampler: Sampler,
     reads: Summary,
     writes: Summary,
     pub big: BigKeys,
-    /// What HOTKEYS START has asked for.
+    /// The tracking session started by HOTKEYS START.
     pub tally: Option<Box<Tally>>,
     ticked_us: u64,
-    /// When a request with many keys was last looked at.
+    /// Time at which a request with many keys was last sampled.
     many_keys_us: u64,
 }
 
@@ -75,14 +77,14 @@ impl Default for HotKeys {
 }
 
 impl HotKeys {
-    /// Count a use of a key, which stands for so many.
+    /// Records a sampled access that represents `stands_for` accesses.
     pub fn count(&mut self, db: usize, name: &[u8], is: Use, stands_for: f64, now_us: u64) {
         let counted = if is == Use::Read { &mut self.reads } else { &mut self.writes };
         counted.add(db, name, stands_for, now_us);
     }
 
-    /// How many keys of a request are to be counted, and stand for all of its keys. The rarer such requests are, the more:
-    /// a few that stood for a thousand would seem hot.
+    /// Returns how many of a request's keys to sample. The rarer multi-key requests are, the more keys are
+    /// sampled, because a few keys that represent a thousand would appear hot.
     pub fn keys_to_look_at(&mut self, keys: usize, now_us: u64) -> usize {
         if keys <= KEYS_MIN {
             return keys;
@@ -91,7 +93,7 @@ impl HotKeys {
         keys.min(((elapsed_us / KEY_INTERVAL_US) as usize).clamp(KEYS_MIN, KEYS_MAX))
     }
 
-    /// Let what was counted fade; true, and anything done, some times a second only.
+    /// Decays the counts, at most once per `TICK_US`. Returns false if it was too early and nothing was done.
     pub fn tick(&mut self, now_us: u64) -> bool {
         let elapsed_us = now_us.saturating_sub(self.ticked_us);
         if elapsed_us < TICK_US {
@@ -105,7 +107,7 @@ impl HotKeys {
         true
     }
 
-    /// The keys that are read or written the most, the first of them first; `wants` says which are asked for.
+    /// Returns the most read or most written keys that pass the filter `wants`, hottest first.
     pub fn most_used(
         &self,
         by: Use,
@@ -122,15 +124,15 @@ impl HotKeys {
         found.into_iter().map(|(_, key)| self.usage_of(key, now_us)).collect()
     }
 
-    /// How often a key is used, as far as it is counted.
+    /// Returns a key's access rates, which are 0 if the key is not tracked.
     pub fn usage_of(&self, key: &KeyName, now_us: u64) -> Usage {
         let rate = |summary: &Summary| summary.get(key).map_or(0.0, |one| per_s(&one, now_us));
         Usage { key: key.clone(), reads_per_s: rate(&self.reads), writes_per_s: rate(&self.writes) }
     }
 }
 
-/// Uses a second, as what is left of them says: all that there were if the key came just now, the latest if it has been
-/// there for long.
+/// Converts a decayed count to accesses per second. For a newly tracked key this averages all its accesses;
+/// for an old one, the recent accesses dominate.
 fn per_s(one: &Estimate<'_>, now_us: u64) -> f64 {
     let age_us = now_us.saturating_sub(one.since_us).max(AGE_US_MIN) as f64;
     one.least * 1e6 / (MEMORY_US * (1.0 - (-age_us / MEMORY_US).exp()))
@@ -141,7 +143,7 @@ mod tests {
     use super::*;
     use crate::clock::Rng;
 
-    /// A node's requests, by the second.
+    /// A simulated request load on a node.
     struct Load {
         keys: HotKeys,
         rng: Rng,
@@ -153,7 +155,8 @@ mod tests {
             Self { keys: HotKeys::default(), rng: Rng::from_seed(5), now_us: 0 }
         }
 
-        /// For `tenths` of a second, so many reads a second, in batches as pipelines have them; `name` draws each key.
+        /// Simulates `per_s` pipelined reads per second for `tenths` tenths of a second. `name` generates
+        /// each key.
         fn read(&mut self, tenths: u64, per_s: u64, mut name: impl FnMut(&mut Rng) -> String) {
             const BATCH: usize = 16;
             for _ in 0..tenths {
@@ -188,7 +191,8 @@ mod tests {
         assert_eq!(keys.keys_to_look_at(1_000_000, 9_000_000), KEYS_MAX);
     }
 
-    /// One of a million keys, but for a share of the requests.
+    /// Returns a generator that yields `hot` with probability `share`, and otherwise one of a million cold
+    /// keys.
     fn with_hot(share: f64, hot: &'static str) -> impl FnMut(&mut Rng) -> String {
         move |rng| if rng.unit() < share { hot.to_owned() } else { format!("cold:{}", rng.below(1_000_000)) }
     }

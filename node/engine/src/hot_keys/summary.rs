@@ -1,58 +1,60 @@
-//! The keys with the most of something, in bounded memory.
+//! Approximate top-k counting in bounded memory, using the Space-Saving algorithm.
 //!
-//! Source: Metwally, Agrawal and El Abbadi, "Efficient computation of frequent and top-k elements in data streams", ICDT
-//! 2005 (Space-Saving).
+//! Source: Metwally, Agrawal and El Abbadi, "Efficient computation of frequent and top-k elements in data
+//! streams", ICDT 2005.
 
 use twox_hash::XxHash3_64;
 
-/// The longest name that is kept; keys with longer ones are passed over.
+/// Maximum length of a tracked key. Longer keys are ignored.
 pub const NAME_BYTES_MAX: usize = 8 << 10;
 
-/// A key of a database.
+/// A key name and its database number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyName {
     pub db: usize,
     pub name: Vec<u8>,
 }
 
-/// What is known of one key's count.
+/// The counter of one key.
 #[derive(Clone, Copy, Debug)]
 struct Counted {
     count: f64,
-    /// How much of that others may have left behind.
+    /// Maximum overestimate: the part of `count` inherited from the key that this one replaced.
     error: f64,
     since_us: u64,
 }
 
-/// One of the keys with the highest counts.
+/// The estimated count of a tracked key.
 #[derive(Clone, Copy, Debug)]
 pub struct Estimate<'a> {
     pub key: &'a KeyName,
-    /// What was counted for sure since [`since_us`](Self::since_us).
+    /// Lower bound: the amount counted for this key since [`since_us`](Self::since_us).
     pub least: f64,
-    /// What may have been counted at most.
+    /// Upper bound on the true count.
     pub most: f64,
     pub since_us: u64,
 }
 
-/// Counts for a fixed number of keys: a key that has none takes over the lowest. As long as there are no more keys than
-/// that, all counts are exact; later every key with more than the n-th part of the total has one, and none is too low.
+/// A fixed number of counters. When all are in use, a new key takes over the lowest one.
+///
+/// Counts are exact while there are at most `capacity` distinct keys. Beyond that, every key with more than
+/// `1 / capacity` of the total has a counter, and no counter underestimates.
 #[derive(Debug)]
 pub struct Summary {
     capacity: usize,
-    // Apart from the names, as all of them are looked through each time.
+    // Stored separately from the names, because every lookup scans all hashes.
     hashes: Vec<u64>,
     counts: Vec<Counted>,
     keys: Vec<KeyName>,
 }
 
 impl Summary {
-    /// Room for so many keys; memory is taken as they come.
+    /// Creates a summary for up to `capacity` keys. Memory is allocated as keys are added.
     pub fn new(capacity: usize) -> Self {
         Self { capacity, hashes: Vec::new(), counts: Vec::new(), keys: Vec::new() }
     }
 
-    /// Add to the count of a key.
+    /// Adds `amount` to a key's count.
     pub fn add(&mut self, db: usize, name: &[u8], amount: f64, now_us: u64) {
         if name.len() > NAME_BYTES_MAX {
             return;
@@ -79,7 +81,7 @@ impl Summary {
         key.db = db;
         key.name.clear();
         key.name.extend_from_slice(name);
-        // A long one may have been there before.
+        // The replaced key may have been much longer.
         key.name.shrink_to(2 * name.len());
     }
 
@@ -88,7 +90,7 @@ impl Summary {
         self.hashes.iter().enumerate().filter(|(_, known)| **known == hash).map(|(index, _)| index).find(same)
     }
 
-    /// Lower all counts to a share of what they were, and forget keys with less than `least`.
+    /// Multiplies all counts by `share` and drops keys whose count falls below `least`.
     pub fn fade(&mut self, share: f64, least: f64) {
         for index in (0..self.keys.len()).rev() {
             let counted = &mut self.counts[index];
@@ -102,12 +104,12 @@ impl Summary {
         }
     }
 
-    /// All keys with a count, in no order.
+    /// Returns the estimates of all tracked keys in no particular order.
     pub fn estimates(&self) -> impl Iterator<Item = Estimate<'_>> {
         (0..self.keys.len()).map(|index| self.estimate(index))
     }
 
-    /// The count of a key, if it has one.
+    /// Returns the estimate for `key`, if it is tracked.
     pub fn get(&self, key: &KeyName) -> Option<Estimate<'_>> {
         let index = self.find(XxHash3_64::oneshot(&key.name), key.db, &key.name)?;
         Some(self.estimate(index))
@@ -126,7 +128,7 @@ mod tests {
     use super::*;
     use crate::clock::Rng;
 
-    /// Keys of which the first are drawn far more often, as `skew` has it, beside exact counts.
+    /// Counts keys drawn from a distribution with the given `skew`. Returns the summary and the exact counts.
     fn counted(skew: f64, draws: usize) -> (Summary, HashMap<Vec<u8>, f64>) {
         let (mut summary, mut exact, mut rng) = (Summary::new(64), HashMap::new(), Rng::from_seed(3));
         for _ in 0..draws {

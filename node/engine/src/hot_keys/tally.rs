@@ -1,40 +1,40 @@
-//! What HOTKEYS START begins: for a while, the processor time and the network's bytes of all keys are counted.
+//! A HOTKEYS START session, which tracks CPU time and network bytes per key for a limited time.
 
 use super::summary::Summary;
 use crate::clock::{Now, Rng};
 use crate::observe::process::{CpuOf, CpuTimes};
 use crate::slot::{SlotIndex, SlotSet};
 
-/// Keys with a count for each that is shown: the more, the nearer are the counts to the exact ones.
+/// Counters allocated per reported key. More counters give more accurate counts.
 const COUNTED_PER_KEY: usize = 10;
 
-/// What is counted.
+/// The metrics to track.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Metrics {
     pub cpu: bool,
     pub net: bool,
 }
 
-/// What HOTKEYS START has asked for.
+/// The arguments of HOTKEYS START.
 #[derive(Clone, Debug)]
 pub struct TallyOptions {
     pub metrics: Metrics,
-    /// How many keys are shown.
+    /// Number of keys to report.
     pub count: usize,
-    /// After so long it ends by itself; 0: never.
+    /// The session stops automatically after this long; 0 means never.
     pub duration_ms: u64,
-    /// One of so many commands is looked at.
+    /// One in this many commands is sampled.
     pub sample_ratio: u64,
-    /// Whose keys are counted; `None`: all.
+    /// The slots whose keys are tracked; `None` means all.
     pub slots: Option<SlotSet>,
 }
 
-/// Sums over commands that have keys: microseconds or bytes.
+/// Totals over all commands with keys, in microseconds or bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Totals {
     pub all: f64,
     pub selected: f64,
-    /// Of those in the selected slots, the ones that were looked at.
+    /// Total of the sampled commands in the selected slots.
     pub sampled: f64,
 }
 
@@ -50,35 +50,35 @@ impl Totals {
     }
 }
 
-/// A command that has run.
+/// The keys and cost of an executed command.
 #[derive(Clone, Copy, Debug)]
 pub struct Ran<'a> {
     pub keys: &'a [&'a [u8]],
-    /// The slot of its keys, where it counts.
+    /// The slot of the command's keys, if slots apply.
     pub slot: Option<SlotIndex>,
     pub us: f64,
-    /// What it took on the wire, with its reply.
+    /// Network bytes of the request and its reply.
     pub bytes: u64,
 }
 
-/// Counts for HOTKEYS GET.
+/// The statistics that HOTKEYS GET reports.
 #[derive(Debug)]
 pub struct Tally {
     pub options: TallyOptions,
     pub started: Now,
     cpu_before: CpuTimes,
-    /// How long it went on, once it was stopped.
+    /// Duration of the session, once it has been stopped.
     stopped_after_ms: Option<u64>,
     pub time_us: Totals,
     pub bytes: Totals,
-    /// Bytes that were counted for keys.
+    /// Total bytes attributed to keys.
     pub bytes_of_keys: u64,
     by_time: Summary,
     by_bytes: Summary,
 }
 
 impl Tally {
-    /// Begin to count.
+    /// Starts a session.
     pub fn new(options: TallyOptions, now: Now) -> Self {
         let counted = COUNTED_PER_KEY * options.count;
         Self {
@@ -94,13 +94,13 @@ impl Tally {
         }
     }
 
-    /// Whether it goes on.
+    /// Whether the session is still running.
     pub fn is_active(&self, now: Now) -> bool {
         let limit_ms = self.options.duration_ms;
         self.stopped_after_ms.is_none() && (limit_ms == 0 || self.elapsed_ms(now) < limit_ms)
     }
 
-    /// End it; false if it is over already.
+    /// Stops the session. Returns false if it had already ended.
     pub fn stop(&mut self, now: Now) -> bool {
         let was_active = self.is_active(now);
         self.stopped_after_ms = Some(self.duration_ms(now));
@@ -111,19 +111,19 @@ impl Tally {
         now.monotonic_us.saturating_sub(self.started.monotonic_us) / 1_000
     }
 
-    /// How long it has counted.
+    /// Returns how long the session has been collecting data.
     pub fn duration_ms(&self, now: Now) -> u64 {
         let limit_ms = if self.options.duration_ms == 0 { u64::MAX } else { self.options.duration_ms };
         self.stopped_after_ms.unwrap_or_else(|| self.elapsed_ms(now).min(limit_ms))
     }
 
-    /// Processor time that the process has taken since the beginning.
+    /// Returns the CPU time that the process has used since the session started.
     pub fn cpu(&self) -> CpuTimes {
         let (now, before) = (CpuTimes::read(CpuOf::Process), self.cpu_before);
         CpuTimes { system_s: now.system_s - before.system_s, user_s: now.user_s - before.user_s }
     }
 
-    /// Count a command, each of its keys with an equal part.
+    /// Records a command, dividing its cost equally among its keys.
     pub fn count(&mut self, ran: &Ran<'_>, rng: &mut Rng) {
         let Some(keys) = u64::try_from(ran.keys.len()).ok().filter(|keys| *keys > 0) else { return };
         let Metrics { cpu, net } = self.options.metrics;
@@ -146,12 +146,12 @@ impl Tally {
         }
     }
 
-    /// The keys that took the most processor time, in microseconds, the first of them first.
+    /// Returns the keys with the highest CPU time in microseconds, in descending order.
     pub fn by_time(&self) -> Vec<(&[u8], u64)> {
         self.top(&self.by_time)
     }
 
-    /// The same by bytes on the network.
+    /// Returns the keys with the most network bytes, in descending order.
     pub fn by_bytes(&self) -> Vec<(&[u8], u64)> {
         self.top(&self.by_bytes)
     }

@@ -1,4 +1,4 @@
-//! A table's cell: sixteen bits of hash, a pointer and flags in eight bytes.
+//! Hash table cells: a 16-bit hash tag, a pointer and flags, packed into eight bytes.
 
 use std::ptr::NonNull;
 
@@ -8,32 +8,35 @@ const POINTER_MASK: u64 = ((1 << POINTER_BITS) - 1) & !FLAG_MASK;
 const VOLATILE: u64 = 0b001;
 const OBJECT: u64 = 0b010;
 
-/// The bits of a hash that order a table: the 24 above choose the segment, the 16 below are the cell's tag.
+/// Number of hash bits that define a table's order. The upper 24 select the segment, and the lower 16 are the
+/// cell's tag.
 pub const ORDER_BITS: u32 = 40;
 
-/// Where a hash stands in a table's order: its upper 40 bits.
+/// Returns the sort key of a hash in a table: its upper 40 bits.
 #[inline]
 pub fn order_of(hash: u64) -> u64 {
     hash >> (64 - ORDER_BITS)
 }
 
-/// The lower 16 bits of the order.
+/// Returns the tag of a hash: the lower 16 bits of its sort key.
 #[inline]
 pub fn tag_of(hash: u64) -> u16 {
     order_of(hash) as u16
 }
 
-/// One record of a table: its tag, where it lies, and whether it expires. Cells compare by tag first.
+/// A tagged pointer to one record of a table, with a flag for whether the record has a TTL. Cells are ordered
+/// by tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(transparent)]
 pub struct Cell(u64);
 
 impl Cell {
-    /// A cell for a record at `pointer`, which is aligned to eight bytes.
+    /// Creates a cell for the record at `pointer`, which must be 8-byte aligned.
     #[inline]
     pub fn new(hash: u64, pointer: NonNull<u8>, volatile: bool) -> Self {
         let address = pointer.as_ptr().expose_provenance() as u64;
-        // x86-64 and AArch64 Linux hand out no addresses above 47 and 48 bits unless asked to.
+        // Linux returns addresses of at most 47 bits on x86-64 and 48 bits on AArch64, unless larger ones are
+        // requested.
         debug_assert_eq!(
             address & !POINTER_MASK,
             0,
@@ -42,14 +45,14 @@ impl Cell {
         Self(u64::from(tag_of(hash)) << POINTER_BITS | address | (u64::from(volatile) * VOLATILE))
     }
 
-    /// The record's address.
+    /// Returns the address of the record.
     #[inline]
     pub fn pointer(self) -> NonNull<u8> {
         let address = std::ptr::with_exposed_provenance_mut((self.0 & POINTER_MASK) as usize);
         NonNull::new(address).expect("cells are made from pointers that are not null")
     }
 
-    /// The same cell with its record elsewhere.
+    /// Returns this cell with its pointer replaced.
     #[inline]
     pub fn moved_to(self, pointer: NonNull<u8>) -> Self {
         let address = pointer.as_ptr().expose_provenance() as u64;
@@ -57,25 +60,25 @@ impl Cell {
         Self(self.0 & !POINTER_MASK | address)
     }
 
-    /// Whether the record has an expiry.
+    /// Whether the record has a TTL.
     #[inline]
     pub fn is_volatile(self) -> bool {
         self.0 & VOLATILE != 0
     }
 
-    /// The same cell, with an expiry or without.
+    /// Returns this cell with the volatile flag set or cleared.
     #[inline]
     pub fn with_volatile(self, volatile: bool) -> Self {
         Self(self.0 & !VOLATILE | (u64::from(volatile) * VOLATILE))
     }
 
-    /// Whether the record, an entry then, refers to a structure with blocks of its own.
+    /// Whether the record is a keyspace entry whose value is an `Object`, which has allocations of its own.
     #[inline]
     pub fn has_object(self) -> bool {
         self.0 & OBJECT != 0
     }
 
-    /// The same cell, with such a structure or without.
+    /// Returns this cell with the object flag set or cleared.
     #[inline]
     pub fn with_object(self, object: bool) -> Self {
         Self(self.0 & !OBJECT | (u64::from(object) * OBJECT))
@@ -86,13 +89,14 @@ impl Cell {
         (self.0 >> POINTER_BITS) as u16
     }
 
-    /// The cell as a number that sorts by tag: not below `floor(tag)` exactly when its tag is not below `tag`.
+    /// Returns the raw bits, which sort by tag: they are at least `floor(tag)` if and only if the cell's tag
+    /// is at least `tag`.
     #[inline]
     pub fn bits(self) -> u64 {
         self.0
     }
 
-    /// The least bits that a cell with this tag can have.
+    /// Returns the lowest raw value of any cell with this tag.
     #[inline]
     pub fn floor(tag: u16) -> u64 {
         u64::from(tag) << POINTER_BITS

@@ -1,4 +1,4 @@
-//! One numbered database: a table for each hash slot, and counts that find the non-empty ones quickly.
+//! A logical database: one table per hash slot, plus key counts for finding non-empty tables quickly.
 
 mod expiry;
 
@@ -14,26 +14,27 @@ use super::value::HashedKey;
 use crate::clock::Rng;
 use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet};
 
-/// Slots that are counted together.
+/// Slots per group. Key counts are summed per group, so that empty ranges of slots can be skipped.
 pub(super) const GROUP_SLOTS: usize = 128;
 pub(super) const GROUP_COUNT: usize = SLOT_COUNT as usize / GROUP_SLOTS;
 
-/// A cursor's lowest bits are the slot, the others the place in its table.
+/// The low bits of a cursor hold the slot, and the remaining bits the position in that slot's table.
 const SLOT_BITS: u32 = 14;
 const _: () = assert!(1 << SLOT_BITS == SLOT_COUNT);
 
-/// Slots that one call of SCAN passes at most, so that a scan of an almost empty database is not one long request.
+/// Maximum number of slots visited by one SCAN call, so that scanning a sparse database is not one long
+/// request.
 const SCAN_SLOTS_MAX: usize = 1_024;
 
 /// Which keys a scan visits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scanned {
     All,
-    /// Those that are not hidden.
+    /// Only keys that are not hidden.
     Shown,
 }
 
-/// Keys, and how many of them expire.
+/// The number of keys, and the number of keys with a TTL.
 #[derive(Clone, Copy, Default)]
 struct Counts {
     keys: u64,
@@ -53,26 +54,27 @@ impl Counts {
     }
 }
 
-/// One numbered database, to be read. Changes go through [`DatabaseMut`](super::DatabaseMut).
+/// Read access to a logical database. Modifications go through [`DatabaseMut`](super::DatabaseMut).
 ///
-/// It takes no memory to speak of until its first key.
+/// A database uses almost no memory until its first key is stored.
 pub struct Database {
-    /// One table a slot, or none at all before the first key.
+    /// One table per slot; empty until the first key is stored.
     tables: Vec<EntryTable>,
-    /// Whether there are tables, and all of them are counted: the one thing that each change looks at.
+    /// True if the tables are allocated and no slot is hidden. This is the only check on the fast path of a
+    /// write.
     is_plain: bool,
     groups: Vec<Counts>,
     total: Counts,
-    /// Slots whose keys are not to be seen; they are neither in `groups` nor in `total`.
+    /// Slots whose keys are hidden. These keys are not counted in `groups` or `total`.
     hidden: Option<SlotSet>,
     hidden_total: Counts,
-    /// When something in each slot expires.
+    /// The earliest expiry time in each slot.
     deadlines: Deadlines,
-    /// The hashes with fields that expire, and some that had some.
+    /// Hashes that have fields with a TTL. May also contain stale entries.
     pub(super) field_deadlines: FieldDeadlines,
-    /// Keys that clients of a replica have given a deadline, and some that had one.
+    /// Keys whose TTL was set by a client of this replica. May also contain stale entries.
     pub(super) local_expiries: BTreeSet<Box<[u8]>>,
-    /// The number under which the running image has this database: SWAPDB gives it another one meanwhile.
+    /// This database's number in the snapshot in progress. It differs from the current number after a SWAPDB.
     pub(super) image_db: usize,
 }
 
@@ -92,35 +94,37 @@ impl Database {
         }
     }
 
-    /// Number of keys, those included that have expired and were not yet removed; hidden ones are not.
+    /// Returns the number of keys, including expired keys that are not yet removed, but excluding hidden
+    /// keys.
     #[inline]
     pub fn len(&self) -> u64 {
         self.total.keys
     }
 
-    /// Number of keys that are hidden.
+    /// Returns the number of hidden keys.
     pub fn hidden_len(&self) -> u64 {
         self.hidden_total.keys
     }
 
-    /// Whether no key was ever stored, not even one that is hidden.
+    /// Whether the tables are unallocated: no key, hidden or not, was stored since the database was created
+    /// or flushed.
     #[inline]
     pub(super) fn has_no_tables(&self) -> bool {
         self.tables.is_empty()
     }
 
-    /// Whether the keys of a slot are hidden: only who names one finds it.
+    /// Whether the keys of `slot` are hidden, so that only a lookup by name finds them.
     #[inline]
     pub fn is_hidden(&self, slot: SlotIndex) -> bool {
         self.hidden.as_ref().is_some_and(|hidden| hidden.contains(slot))
     }
 
-    /// Slots whose keys are not to be seen, if there are any.
+    /// Returns the hidden slots, if there are any.
     pub(super) fn hidden(&self) -> Option<&SlotSet> {
         self.hidden.as_ref()
     }
 
-    /// Hide the keys of these slots from all that walks over keys or counts them, and of no others.
+    /// Replaces the set of hidden slots. Their keys are excluded from iteration and from key counts.
     pub(super) fn hide(&mut self, slots: Option<&SlotSet>) {
         let slots = slots.filter(|slots| !slots.is_empty());
         if slots == self.hidden.as_ref() {
@@ -137,7 +141,7 @@ impl Database {
             self.total.adjust(before, after);
             self.hidden_total.adjust(after, before);
             if !hides && count.volatile > 0 {
-                // Nobody has looked after these meanwhile.
+                // Active expiry skipped these keys while they were hidden, so check the slot right away.
                 self.deadlines.note(slot, i64::MIN);
             }
         }
@@ -145,53 +149,55 @@ impl Database {
         self.is_plain = !self.tables.is_empty() && self.hidden.is_none();
     }
 
-    /// Number of hashes with fields that expire; until active expiry comes by, those included that had some.
+    /// Returns the number of hashes that have fields with a TTL. Hashes that no longer have any are included
+    /// until active expiry visits them.
     pub fn field_expiries_len(&self) -> usize {
         self.field_deadlines.len()
     }
 
-    /// Whether there are no keys.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Number of keys that have an expiry.
+    /// Returns the number of keys with a TTL.
     #[inline]
     pub fn volatile_len(&self) -> u64 {
         self.total.volatile
     }
 
-    /// Number of keys in a slot.
+    /// Returns the number of keys in `slot`.
     pub fn slot_len(&self, slot: SlotIndex) -> usize {
         self.tables.get(slot.index()).map_or(0, EntryTable::len)
     }
 
-    /// Bytes of the tables, without the entries.
+    /// Returns the memory used by the tables, excluding the entries.
     pub fn table_bytes(&self) -> u64 {
         let arrays: usize = self.tables.iter().map(EntryTable::memory_bytes).sum();
         (arrays + self.tables.capacity() * size_of::<EntryTable>()) as u64
     }
 
-    /// The entry of a key, expired or not.
+    /// Returns the entry for `key`, even if it has expired.
     #[inline]
     pub fn find(&self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
         self.tables.get(key.slot.index())?.find(key)
     }
 
-    /// The entry that probably is that of a key with this hash, unless it is hidden.
+    /// Returns the first entry whose tag matches `hash`, without comparing keys. Returns `None` if the slot
+    /// is hidden.
     #[inline]
     pub fn find_by_hash(&self, slot: SlotIndex, hash: u64) -> Option<EntryRef<'_>> {
         self.tables.get(slot.index()).filter(|_| !self.is_hidden(slot))?.find_by_hash(hash)
     }
 
-    /// Start to load what [`prefetch`](Self::prefetch) reads: the tables of all slots are more than the nearer caches keep.
+    /// Prefetches the table header that [`prefetch`](Self::prefetch) reads. The headers of all slots do not
+    /// fit in the inner CPU caches.
     #[inline]
     pub fn prefetch_table(&self, slot: SlotIndex) {
         prefetch(self.tables.as_ptr().wrapping_add(slot.index()).cast());
     }
 
-    /// First stage of hiding cache misses: start to load the cells in which [`find`](Self::find) will look.
+    /// First prefetch stage: prefetches the cells that [`find`](Self::find) will probe.
     #[inline]
     pub fn prefetch(&self, key: &HashedKey<'_>) {
         if let Some(table) = self.tables.get(key.slot.index()) {
@@ -199,13 +205,15 @@ impl Database {
         }
     }
 
-    /// Second stage, when the cells have come: start to load the entry; false if there is none.
+    /// Second prefetch stage, once the cells are loaded: prefetches the entry. Returns false if there is
+    /// none.
     #[inline]
     pub fn prefetch_entry(&self, key: &HashedKey<'_>) -> bool {
         self.tables.get(key.slot.index()).is_some_and(|table| table.prefetch_entry(key))
     }
 
-    /// Instead of the entry, if there is none and it is about to be made: start to load the cells that make way for it.
+    /// Second prefetch stage for a key that is about to be inserted: prefetches the cells that the insertion
+    /// will shift.
     #[inline]
     pub fn prefetch_room(&self, key: &HashedKey<'_>) {
         if let Some(table) = self.tables.get(key.slot.index()) {
@@ -213,11 +221,11 @@ impl Database {
         }
     }
 
-    /// Visit up to `max` keys of a slot.
+    /// Visits up to `max` keys in `slot`.
     pub fn keys_in_slot(&self, slot: SlotIndex, max: usize, mut visit: impl FnMut(EntryRef<'_>)) {
         let Some(table) = self.tables.get(slot.index()) else { return };
         let mut left = max;
-        // A scan visits keys of equal tags together, beyond its budget.
+        // A scan may exceed its budget, because it visits all keys with the same tag together.
         table.scan(0, &mut { max }, &mut |entry| {
             if left > 0 {
                 left -= 1;
@@ -226,15 +234,16 @@ impl Database {
         });
     }
 
-    /// One step of SCAN: visits about `count` keys from `cursor` on and returns the next cursor, 0 at the end.
+    /// Runs one SCAN step: visits about `count` keys starting at `cursor`, and returns the next cursor, or 0
+    /// at the end.
     ///
-    /// A key that is there from a scan's first step to its last is visited at least once, whatever happens to others
-    /// meanwhile. Any number is a valid cursor. May visit no key at all although there are some left.
+    /// A key that exists throughout the scan is visited at least once, regardless of changes to other keys.
+    /// Any number is a valid cursor. A step may visit no keys even though some remain.
     pub fn scan<'a>(&'a self, cursor: u64, count: usize, mut visit: impl FnMut(EntryRef<'a>)) -> u64 {
         self.scan_slots(cursor, count, Scanned::Shown, SLOT_COUNT as usize - 1, &mut visit)
     }
 
-    /// As [`scan`](Self::scan), of all keys, hidden or not.
+    /// Like [`scan`](Self::scan), but includes hidden keys.
     pub(super) fn scan_all<'a>(
         &'a self,
         cursor: u64,
@@ -244,12 +253,13 @@ impl Database {
         self.scan_slots(cursor, count, Scanned::All, SLOT_COUNT as usize - 1, &mut visit)
     }
 
-    /// Whether a scan of the key's slot has passed the place where the key is, or would be, when it has come to `cursor`.
+    /// Whether a scan of the key's slot that has reached `cursor` has passed the position of `key`. The key
+    /// need not exist.
     pub fn has_passed(&self, cursor: u64, key: &HashedKey<'_>) -> bool {
         self.tables.get(key.slot.index()).is_some_and(|table| table.place(key) < cursor >> SLOT_BITS)
     }
 
-    /// As [`scan`](Self::scan), of one slot's keys only. The cursors of both are of the same kind.
+    /// Like [`scan`](Self::scan), but restricted to one slot. Both use the same cursor format.
     pub fn scan_slot<'a>(
         &'a self,
         slot: SlotIndex,
@@ -261,7 +271,7 @@ impl Database {
         self.scan_slots(place | slot.index() as u64, count, Scanned::Shown, slot.index(), &mut visit)
     }
 
-    /// As [`scan`](Self::scan), from the slot that the cursor is in up to another.
+    /// Like [`scan`](Self::scan), but stops after slot `last`.
     pub fn scan_until<'a>(
         &'a self,
         last: SlotIndex,
@@ -281,7 +291,8 @@ impl Database {
         visit: &mut dyn FnMut(EntryRef<'a>),
     ) -> u64 {
         let hidden = self.hidden.as_ref();
-        // Groups do not count what is hidden.
+        // Group counts exclude hidden keys, so they cannot be used to skip slots when hidden keys are
+        // scanned.
         let counted = scanned != Scanned::All || hidden.is_none();
         let is_left_out = |slot: usize| {
             let hidden = hidden.filter(|_| scanned != Scanned::All);
@@ -316,18 +327,18 @@ impl Database {
         0
     }
 
-    /// A key, each with the same chance; `None` if there are none.
+    /// Returns a uniformly random key, or `None` if the database is empty.
     pub fn random(&self, rng: &mut Rng) -> Option<EntryRef<'_>> {
         let mut found = None;
         self.walk(rng.below(self.total.keys), &mut 1, false, &mut |entry| found = Some(entry));
         found
     }
 
-    /// Visit `count` keys, or all if there are fewer, each with the same chance; only keys with an expiry if
-    /// `volatile_only`.
+    /// Visits a random sample of up to `count` keys, each equally likely to be included. With
+    /// `volatile_only`, only keys with a TTL are sampled.
     ///
-    /// They are neighbours in the tables, so that one search finds all of them. Hashing has put them together by chance;
-    /// only keys of one hash tag are always near each other.
+    /// The keys are adjacent in table order, so one search finds them all. Hashing makes adjacency random,
+    /// except that keys with the same hash tag are always close together.
     pub fn sample<'a>(
         &'a self,
         rng: &mut Rng,
@@ -338,8 +349,9 @@ impl Database {
         self.visit_from(rng.below(self.total.of(volatile_only)), count, volatile_only, visit);
     }
 
-    /// Visit `count` keys, or all if there are fewer, in the tables' order from the one at `rank` on, which is below their
-    /// number; behind the last one comes the first. Only keys with an expiry if `volatile_only`.
+    /// Visits up to `count` keys in table order, starting at `rank` and wrapping around at the end. With
+    /// `volatile_only`, only keys with a TTL are visited. `rank` must be less than the number of eligible
+    /// keys.
     pub fn visit_from<'a>(
         &'a self,
         rank: u64,
@@ -351,17 +363,18 @@ impl Database {
         let mut left = count.min(usize::try_from(total).unwrap_or(usize::MAX));
         let mut found: Vec<EntryRef<'a>> = Vec::with_capacity(left);
         let mut find = |entry: EntryRef<'a>| {
-            // Waiting for all of them at once takes as long as for one.
+            // Prefetch all entries first, so that the cache misses overlap.
             prefetch(entry.pointer().as_ptr());
             found.push(entry);
         };
         self.walk(rank, &mut left, volatile_only, &mut find);
-        // Behind the last key comes the first.
+        // Wrap around after the last key.
         self.walk(0, &mut left, volatile_only, &mut find);
         found.into_iter().for_each(visit);
     }
 
-    /// Visit up to `left` keys in the tables' order from the one at `rank` on; `left` is lowered by their number.
+    /// Visits up to `left` keys in table order, starting at `rank`, and subtracts the number visited from
+    /// `left`.
     fn walk<'a>(
         &'a self,
         mut rank: u64,
@@ -395,20 +408,20 @@ impl Database {
         }
     }
 
-    /// Visit every key.
+    /// Visits every key, including hidden ones.
     pub(super) fn visit_all<'a>(&'a self, visit: &mut dyn FnMut(EntryRef<'a>)) {
         for table in &self.tables {
             table.walk(0, false, &mut usize::MAX.clone(), visit);
         }
     }
 
-    /// The table of a slot, to be read or for changes that add and remove nothing.
+    /// Returns the table of `slot` for in-place changes. Use `change_table` to add or remove keys.
     #[inline]
     pub(super) fn table_mut(&mut self, slot: SlotIndex) -> Option<&mut EntryTable> {
         self.tables.get_mut(slot.index())
     }
 
-    /// Change the table of a slot, and count what that changed.
+    /// Applies `change` to the table of `slot` and updates the key counts.
     #[inline]
     pub(super) fn change_table<R>(
         &mut self,
@@ -427,7 +440,7 @@ impl Database {
         result
     }
 
-    /// Make the tables if there are none; whether the slot is hidden.
+    /// Allocates the tables if necessary, and returns whether `slot` is hidden.
     #[cold]
     fn prepare(&mut self, slot: SlotIndex) -> bool {
         if self.tables.is_empty() {
@@ -449,7 +462,8 @@ impl Database {
         result
     }
 
-    /// The tables, to be freed; the database is empty afterwards. The same slots are hidden as before.
+    /// Empties the database and returns its tables for the caller to free. The set of hidden slots is
+    /// preserved.
     pub(super) fn take_tables(&mut self) -> Vec<EntryTable> {
         let empty = Database { hidden: self.hidden.take(), ..Database::new(self.image_db) };
         std::mem::replace(self, empty).tables

@@ -1,4 +1,4 @@
-//! Changes to one database.
+//! Write operations on a database.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use crate::collections::{HashObject, Object};
 use crate::evict::AccessClock;
 use crate::memory::SlabAllocator;
 
-/// Room that a long string gets to grow, at most.
+/// Maximum spare capacity reserved for a growing string.
 const GROWTH_BYTES_MAX: usize = 1 << 20;
 
-/// One database with what it takes to change it.
+/// A mutable handle to a database, with the keyspace state that writes need.
 pub struct DatabaseMut<'a> {
     pub(super) index: usize,
     pub(super) database: &'a mut Database,
@@ -29,7 +29,7 @@ pub struct DatabaseMut<'a> {
     pub(super) store: &'a mut Store,
     pub(super) hasher: &'a KeyHasher,
     pub(super) access_clock: &'a mut AccessClock,
-    /// A time before which nothing in any database expires.
+    /// Lower bound on the next expiry time in any database.
     pub(super) earliest_expiry_ms: &'a mut i64,
 }
 
@@ -42,20 +42,20 @@ impl Deref for DatabaseMut<'_> {
 }
 
 impl DatabaseMut<'_> {
-    /// The entry of a key, expired or not, for changes that leave it where it is.
+    /// Returns the entry for `key`, even if it has expired, for in-place modification.
     #[inline]
     pub fn find_mut(&mut self, key: &HashedKey<'_>) -> Option<EntryMut<'_>> {
         let db = self.database.image_db;
         self.database.table_mut(key.slot)?.find_mut(self.store, db, key)
     }
 
-    /// Store a value, in the place of whatever the key held; true if the key is new.
+    /// Stores a value, replacing any existing one. Returns true if the key is new.
     #[inline]
     pub fn set(&mut self, key: &HashedKey<'_>, value: NewValue<'_>, expiry: NewExpiry) -> bool {
         self.store(key, value, expiry, |_| Item::default())
     }
 
-    /// The same with what memcached's protocol keeps beside the value.
+    /// Like `set`, but also stores memcached item metadata.
     pub fn set_with_item(
         &mut self,
         key: &HashedKey<'_>,
@@ -66,7 +66,7 @@ impl DatabaseMut<'_> {
         self.store(key, value, expiry, |_| item)
     }
 
-    /// The same for a value that was made from the one that is there: what memcached's clients keep beside it stays.
+    /// Like `set`, for a value derived from the current one. The memcached client flags are preserved.
     pub fn set_edited(&mut self, key: &HashedKey<'_>, value: NewValue<'_>, expiry: NewExpiry) -> bool {
         self.store(key, value, expiry, |old| old.map(|old| old.item().of_next_value()).unwrap_or_default())
     }
@@ -108,14 +108,15 @@ impl DatabaseMut<'_> {
         is_new
     }
 
-    /// Let active expiry know of a deadline. What keeps the one that it has needs no other note.
+    /// Registers an expiry time with active expiry. A key that keeps its existing TTL need not be registered
+    /// again.
     #[inline]
     fn note_expiry(&mut self, key: &HashedKey<'_>, expiry_ms: i64) {
         self.database.note_expiry(key, expiry_ms);
         *self.earliest_expiry_ms = expiry_ms.min(*self.earliest_expiry_ms);
     }
 
-    /// Have active expiry look after the fields of a hash, some of which expire.
+    /// Registers a hash that has fields with a TTL for active expiry.
     pub fn track_fields(&mut self, key: &HashedKey<'_>) {
         self.track_locally(key);
         let queued =
@@ -125,7 +126,7 @@ impl DatabaseMut<'_> {
         }
     }
 
-    /// Have active expiry look at a hash when its next field expires, or at another time.
+    /// Schedules a hash for active expiry at `at_ms`, or by default when its next field expires.
     pub(super) fn queue_fields(&mut self, key: &HashedKey<'_>, at_ms: Option<i64>) {
         let Some(Object::Hash(hash)) = self.find(key).and_then(EntryRef::object) else { return };
         let (from_ms, due_ms) = hash.queue(at_ms);
@@ -133,7 +134,7 @@ impl DatabaseMut<'_> {
         *self.earliest_expiry_ms = due_ms.min(*self.earliest_expiry_ms);
     }
 
-    /// The value of a key goes: active expiry need not look for a hash there.
+    /// Unschedules a hash from active expiry before its value is removed or replaced.
     fn forget_fields(&mut self, key: &HashedKey<'_>) {
         let hash = self.find(key).and_then(EntryRef::object).and_then(Object::hash);
         if hash.is_some_and(|hash| hash.queued_ms().0 != NEVER_MS) {
@@ -141,7 +142,8 @@ impl DatabaseMut<'_> {
         }
     }
 
-    /// Note that a key has got a deadline, if that is asked for, or a client of a replica has given it.
+    /// Records that `key` was given a TTL: as an eviction candidate if those are being tracked, and as a
+    /// local expiry if a client of this replica set the TTL.
     #[inline]
     fn track_locally(&mut self, key: &HashedKey<'_>) {
         self.effects.has_come(self.index, key.bytes);
@@ -150,7 +152,7 @@ impl DatabaseMut<'_> {
         }
     }
 
-    /// Remove a key; false if there is none.
+    /// Removes a key. Returns false if it does not exist.
     pub fn remove(&mut self, key: &HashedKey<'_>) -> bool {
         self.effects.usage.note(key.hash, UseKind::Removed, false);
         let removed = self.take(key);
@@ -162,7 +164,8 @@ impl DatabaseMut<'_> {
         found
     }
 
-    /// Let a key expire at a Unix time in milliseconds, or never; false if there is no such key.
+    /// Sets a key's expiry to a Unix time in milliseconds, or clears it. Returns false if the key does not
+    /// exist.
     pub fn set_expiry(&mut self, key: &HashedKey<'_>, expiry_ms: Option<i64>) -> bool {
         if self.database.has_no_tables() {
             return false;
@@ -183,7 +186,7 @@ impl DatabaseMut<'_> {
         found
     }
 
-    /// Replace what memcached's protocol keeps beside a key's value; false if there is no such key.
+    /// Replaces a key's memcached item metadata. Returns false if the key does not exist.
     pub fn set_item(&mut self, key: &HashedKey<'_>, item: Item) -> bool {
         if self.database.has_no_tables() {
             return false;
@@ -193,7 +196,7 @@ impl DatabaseMut<'_> {
         database.change_table(key.slot, |table| table.change(key, |entry| entry.with_item(store, db, item)))
     }
 
-    /// Let a key be one that has not been used for so many seconds, or is used so often, whichever the policy asks for.
+    /// Sets a key's idle time or access frequency, whichever the eviction policy tracks.
     pub fn set_access(&mut self, key: &HashedKey<'_>, idle_s: Option<u64>, frequency: Option<u8>) {
         let access = match (self.access_clock.counts_uses(), idle_s, frequency) {
             (true, _, Some(frequency)) => self.access_clock.bits_with_frequency(frequency),
@@ -205,7 +208,7 @@ impl DatabaseMut<'_> {
         self.set_access_bits(key, access);
     }
 
-    /// Have a key's access bits record a change.
+    /// Records a modification in the key's access bits.
     #[cold]
     pub fn mark_changed(&mut self, key: &HashedKey<'_>) {
         if let Some(bits) = self.find(key).map(EntryRef::access) {
@@ -214,14 +217,14 @@ impl DatabaseMut<'_> {
         }
     }
 
-    /// Set the access bits of a key, see [`AccessClock`].
+    /// Sets a key's access bits; see [`AccessClock`].
     pub fn set_access_bits(&mut self, key: &HashedKey<'_>, access: u32) {
         if let Some(table) = self.database.table_mut(key.slot) {
             table.set_access(key, access);
         }
     }
 
-    /// Replace an integer by another, keeping the key's expiry; false if the key does not hold an integer.
+    /// Replaces an integer value and keeps the TTL. Returns false if the key does not hold an integer.
     #[inline]
     pub fn set_int_in_place(&mut self, key: &HashedKey<'_>, value: i64) -> bool {
         let Some(mut entry) = self.find_mut(key) else { return false };
@@ -234,7 +237,7 @@ impl DatabaseMut<'_> {
         true
     }
 
-    /// Add bytes to the end of a string, or store them under a key that is new; returns the new length.
+    /// Appends bytes to a string, creating the key if necessary. Returns the new length.
     pub fn append(&mut self, key: &HashedKey<'_>, bytes: &[u8]) -> usize {
         match self.find(key).map(|entry| value_bytes(entry.value())) {
             Some(length) => self.write_at(key, length, bytes),
@@ -245,8 +248,8 @@ impl DatabaseMut<'_> {
         }
     }
 
-    /// Write bytes into a string from `offset` on, lengthening it as needed, with zeros where nothing was; a key that
-    /// is new starts empty. Returns the new length.
+    /// Overwrites part of a string, starting at `offset` and zero-padding as needed. A missing key is treated
+    /// as an empty string. Returns the new length.
     pub fn write_at(&mut self, key: &HashedKey<'_>, offset: usize, bytes: &[u8]) -> usize {
         let end = offset + bytes.len();
         self.edit_bytes(key, end, |text| {
@@ -255,8 +258,8 @@ impl DatabaseMut<'_> {
         })
     }
 
-    /// Change the bytes of a string in their place, once it is at least `length_min` bytes long: zeros are added as
-    /// needed, and a key that is new starts empty. Returns what `edit` does.
+    /// Zero-pads a string to at least `length_min` bytes and calls `edit` to modify it in place. A missing
+    /// key is treated as an empty string. Returns the result of `edit`.
     pub fn edit_bytes<R>(
         &mut self,
         key: &HashedKey<'_>,
@@ -268,7 +271,7 @@ impl DatabaseMut<'_> {
             let length = length_min.max(value_bytes(entry.get().value()));
             if let Some(value) = entry.large_value() {
                 if length > value.capacity() {
-                    // Twice as much, as a vector takes by itself, could be more than there is.
+                    // `Vec` would double its capacity, which could exceed the available memory.
                     value.reserve_exact(room_for(length) - value.len());
                 }
                 value.resize(length, 0);
@@ -285,7 +288,7 @@ impl DatabaseMut<'_> {
             }
             text.resize(length, 0);
         } else {
-            // The system has zeros at hand: half a gigabyte of them takes no time.
+            // A zeroed allocation gets lazily zeroed pages from the OS, so even 512 MB is fast.
             text = vec![0; length_min];
         }
         let edited = edit(&mut text);
@@ -297,7 +300,8 @@ impl DatabaseMut<'_> {
         edited
     }
 
-    /// Give a value, with its expiry, another key, in the place of what that held; false if there is no `from`.
+    /// Renames `from` to `to`, keeping its TTL and replacing any existing `to`. Returns false if `from` does
+    /// not exist.
     pub fn rename(&mut self, from: &HashedKey<'_>, to: &HashedKey<'_>) -> bool {
         if from.bytes == to.bytes {
             return self.find(from).is_some();
@@ -308,8 +312,8 @@ impl DatabaseMut<'_> {
         true
     }
 
-    /// Store a copy of a value, with its expiry, under another key, in the place of what that held; false if there is
-    /// no `from`.
+    /// Copies the value and TTL of `from` to `to`, replacing any existing value. Returns false if `from` does
+    /// not exist.
     pub fn copy(&mut self, from: &HashedKey<'_>, to: &HashedKey<'_>) -> bool {
         let Some(entry) = self.database.find(from) else { return false };
         if from.bytes == to.bytes {
@@ -320,7 +324,7 @@ impl DatabaseMut<'_> {
         true
     }
 
-    /// Make a change to a packed collection; false if the key does not hold one.
+    /// Applies a splice to the packed collection at `key`. Returns false if the key does not exist.
     #[inline]
     pub fn splice(&mut self, key: &HashedKey<'_>, splice: Splice<'_>) -> bool {
         match self.find_mut(key) {
@@ -335,7 +339,7 @@ impl DatabaseMut<'_> {
         database.change_table(key.slot, |table| table.change(key, |entry| entry.spliced(store, splice)))
     }
 
-    /// Set a packed collection's own flag.
+    /// Sets the type-specific flag of a packed collection.
     #[inline]
     pub fn set_flag(&mut self, key: &HashedKey<'_>, flag: bool) {
         if let Some(mut entry) = self.find_mut(key) {
@@ -343,17 +347,18 @@ impl DatabaseMut<'_> {
         }
     }
 
-    /// The database to be read, with what it takes to build an object meanwhile.
+    /// Returns read access to the database together with the allocator and hasher, for building an object
+    /// from existing values.
     pub fn beside(&mut self) -> (&Database, &mut SlabAllocator, &KeyHasher) {
         (self.database, &mut self.store.slabs, self.hasher)
     }
 
-    /// The allocator and the hash function, to build an object that is to be stored.
+    /// Returns the allocator and hasher needed to build a new object.
     pub fn workshop(&mut self) -> (&mut SlabAllocator, &KeyHasher) {
         (&mut self.store.slabs, self.hasher)
     }
 
-    /// Remove all keys now.
+    /// Removes and frees all keys synchronously.
     pub fn clear(&mut self) {
         let db = self.database.image_db;
         for mut table in self.database.take_tables() {
@@ -361,7 +366,7 @@ impl DatabaseMut<'_> {
         }
     }
 
-    /// Take the entry of a key out.
+    /// Unlinks the entry for `key` from its table and returns it.
     pub(super) fn take(&mut self, key: &HashedKey<'_>) -> Option<EntryBox> {
         if self.database.has_no_tables() {
             return None;
@@ -373,7 +378,7 @@ impl DatabaseMut<'_> {
         database.change_table(key.slot, |table| table.remove(store, key))
     }
 
-    /// Put an entry, which is of this key, into the place of what the key held.
+    /// Inserts `entry`, whose key must be `key`, replacing any existing entry.
     pub(super) fn put(&mut self, key: &HashedKey<'_>, entry: EntryBox) {
         if !self.database.field_deadlines.is_empty() {
             self.forget_fields(key);
@@ -392,25 +397,26 @@ impl DatabaseMut<'_> {
         if has_deadlines {
             self.track_fields(key);
         }
-        // As in Valkey, a key that takes another's value is new even if it was there.
+        // As in Valkey, the destination counts as a new key even if it already existed.
         self.effects.created(self.index, key.bytes);
     }
 }
 
-/// A copy of an entry's value, with its expiry, under another key.
+/// Returns a copy of an entry's value and TTL under another key.
 pub(super) fn copy_of(entry: EntryRef<'_>, store: &mut Store, hasher: &KeyHasher, key: &[u8]) -> EntryBox {
     let object = entry.object().map(|object| Box::new(object.duplicate(&mut store.slabs, hasher)));
     let draft = EntryDraft::of(entry, object, key, entry.expiry_ms());
     EntryBox::build(store, draft.with_item(entry.item().unnumbered()))
 }
 
-/// Room for a string of so many bytes: a long one will probably go on growing.
+/// Returns the capacity to allocate for a string of `length` bytes. A large string gets spare capacity
+/// because it is likely to keep growing.
 fn room_for(length: usize) -> usize {
     let growth = if length > EMBEDDED_VALUE_BYTES_MAX { length / 2 } else { 0 };
     length + growth.min(GROWTH_BYTES_MAX)
 }
 
-/// Length of a string as STRLEN returns it.
+/// Returns the length of a string, as STRLEN reports it.
 fn value_bytes(value: Value<'_>) -> usize {
     match value {
         Value::Int(value) => itoa::Buffer::new().format(value).len(),

@@ -1,35 +1,36 @@
-//! The numbered databases. There may be as many as Redis allows: those that were never written to take no memory.
+//! The set of logical databases. It can be as large as Redis allows, because databases that were never
+//! written to use no memory.
 
 use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut};
 
 use super::database::Database;
 
-/// So many are there from the beginning, at their numbers.
+/// Number of databases that are preallocated and indexed directly by number.
 const FIRST_COUNT: usize = 16;
 
-/// All databases of a keyspace, by their numbers.
+/// All databases of a keyspace, indexed by number.
 pub(super) struct Databases {
-    /// The first ones, then others in the order of their first use.
+    /// The preallocated databases, followed by the others in order of first use.
     all: Vec<Database>,
     first_count: usize,
-    /// Where in `all` the others are.
+    /// Maps the number of each lazily created database to its index in `all`.
     places: BTreeMap<usize, usize>,
-    /// How many there may be.
+    /// The configured number of databases.
     count: usize,
-    /// Stands for all that were never used.
+    /// An empty placeholder for reads from databases that were never used.
     unused: Database,
 }
 
 impl Databases {
-    /// So many databases, all empty.
+    /// Creates `count` empty databases.
     pub fn new(count: usize) -> Self {
         let first_count = count.min(FIRST_COUNT);
         let all = (0..first_count).map(Database::new).collect();
         Self { all, first_count, places: BTreeMap::new(), count, unused: Database::new(count) }
     }
 
-    /// As many, all empty; those that are in use here are there as well.
+    /// Returns an empty set with the same count and the same databases allocated.
     pub fn empty_like(&self) -> Self {
         let mut empty = Self::new(self.count);
         for number in self.places.keys() {
@@ -38,17 +39,17 @@ impl Databases {
         empty
     }
 
-    /// How many there may be: their numbers are below.
+    /// Returns the configured number of databases.
     pub fn count(&self) -> usize {
         self.count
     }
 
-    /// The numbers of those that may have keys, in order.
+    /// Returns the numbers of the allocated databases in ascending order. Only these can contain keys.
     pub fn numbers(&self) -> impl Iterator<Item = usize> + '_ {
         (0..self.first_count).chain(self.places.keys().copied())
     }
 
-    /// The number behind this one of a database that may have keys; 0 behind the last.
+    /// Returns the next allocated database after `number`, wrapping around to 0.
     pub fn after(&self, number: usize) -> usize {
         let next = number + 1;
         if next < self.first_count {
@@ -57,7 +58,7 @@ impl Databases {
         self.places.range(next..).next().map_or(0, |(number, _)| *number)
     }
 
-    /// Those that may have keys, in no order.
+    /// Iterates over the allocated databases in no particular order.
     pub fn iter(&self) -> impl Iterator<Item = &Database> {
         self.all.iter()
     }
@@ -66,7 +67,7 @@ impl Databases {
         self.all.iter_mut()
     }
 
-    /// Exchange two of them.
+    /// Swaps two databases.
     pub fn swap(&mut self, a: usize, b: usize) {
         let (a, b) = (self.place_or_new(a), self.place_or_new(b));
         self.all.swap(a, b);
@@ -110,7 +111,7 @@ impl IndexMut<usize> for Databases {
     }
 }
 
-/// How many databases there are, for who wants one more: what has to be changed stands behind it.
+/// Describes the database limit and how to raise it, for errors about an out-of-range database.
 pub fn describe_count(count: usize) -> String {
     match count {
         1 => "there is one database here (for more: the setting databases, and no cluster)".to_owned(),

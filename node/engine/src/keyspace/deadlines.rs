@@ -1,19 +1,20 @@
-//! When the next key of each slot expires, so that active expiry finds what is over without a walk over the rest.
+//! Tracks the next expiry time per slot, so that active expiry finds expired keys without scanning the
+//! others.
 //!
-//! Nothing is kept for a single key. Each slot has one number, a time before which none of its keys expires; slots are
-//! looked through by groups, which have such a number too. A large table has more of them below, one for each part
-//! (see [`Table`](super::table::Table)). A key that gets a deadline lowers the numbers above it. Who takes one away
-//! leaves them as they are: the slot is then looked at in vain, once, and gets the right number.
+//! Nothing is stored per key. Each slot, and each group of slots, has a lower bound on the expiry times of
+//! its keys. A large table also has one per subtree (see [`Table`](super::table::Table)). Setting a TTL
+//! lowers the bounds that cover the key. Removing a TTL leaves them unchanged: the slot is then scanned once
+//! without result, which corrects its bound.
 
 use std::collections::BTreeSet;
 
 use super::database::{GROUP_COUNT, GROUP_SLOTS};
 use crate::slot::{SLOT_COUNT, SlotIndex};
 
-/// The deadline of what never expires.
+/// Sentinel expiry time that means "never".
 pub const NEVER_MS: i64 = i64::MAX;
 
-/// The earliest deadlines of a database's slots. They take no memory before the first one.
+/// Lower bounds on the expiry times in each slot of a database. Allocated when the first TTL is set.
 #[derive(Default)]
 pub(super) struct Deadlines {
     slots: Vec<i64>,
@@ -21,7 +22,7 @@ pub(super) struct Deadlines {
 }
 
 impl Deadlines {
-    /// A key of this slot expires at a Unix time in milliseconds.
+    /// Records that a key in `slot` expires at `expiry_ms` (Unix time).
     #[inline]
     pub fn note(&mut self, slot: SlotIndex, expiry_ms: i64) {
         if self.slots.is_empty() {
@@ -41,7 +42,7 @@ impl Deadlines {
         self.groups = vec![NEVER_MS; GROUP_COUNT];
     }
 
-    /// Nothing of this slot expires before a time, which may be later than what was noted.
+    /// Replaces the lower bound of `slot`. Unlike `note`, this can raise it.
     pub fn set(&mut self, slot: SlotIndex, earliest_ms: i64) {
         if let Some(old_ms) = self.slots.get_mut(slot.index()) {
             *old_ms = NEVER_MS;
@@ -49,7 +50,7 @@ impl Deadlines {
         }
     }
 
-    /// The first slot from `from` on in which something may be over.
+    /// Returns the first slot, starting at `from`, that may contain expired keys.
     pub fn next_due(&mut self, from: usize, now_ms: i64) -> Option<SlotIndex> {
         for group in from / GROUP_SLOTS..self.groups.len() {
             if self.groups[group] > now_ms {
@@ -66,13 +67,13 @@ impl Deadlines {
         None
     }
 
-    /// A time before which nothing expires.
+    /// Returns a lower bound on the next expiry time in any slot.
     pub fn earliest_ms(&self) -> i64 {
         self.groups.iter().copied().min().unwrap_or(NEVER_MS)
     }
 }
 
-/// Hashes with fields that expire, by when they have to be looked at.
+/// Hashes that have fields with a TTL, ordered by the time of their next expiry check.
 #[derive(Default)]
 pub(super) struct FieldDeadlines(BTreeSet<(i64, Box<[u8]>)>);
 
@@ -87,7 +88,7 @@ impl FieldDeadlines {
         self.0.is_empty()
     }
 
-    /// Put the hash of this key where it belongs, from where it is.
+    /// Reschedules the hash at `key` from `from_ms` to `to_ms`. `NEVER_MS` means unscheduled.
     pub fn move_to(&mut self, key: &[u8], from_ms: i64, to_ms: i64) {
         let mut place = (from_ms, key.into());
         if from_ms != NEVER_MS {
@@ -99,7 +100,7 @@ impl FieldDeadlines {
         }
     }
 
-    /// Take out the key of a hash whose fields' time may be over.
+    /// Removes and returns the key of a hash that may have expired fields.
     pub fn pop_due(&mut self, now_ms: i64) -> Option<Box<[u8]>> {
         if self.earliest_ms() > now_ms {
             return None;
@@ -107,7 +108,7 @@ impl FieldDeadlines {
         self.0.pop_first().map(|(_, key)| key)
     }
 
-    /// When the first one has to be looked at.
+    /// Returns the time of the earliest scheduled check.
     pub fn earliest_ms(&self) -> i64 {
         self.0.first().map_or(NEVER_MS, |(due_ms, _)| *due_ms)
     }

@@ -1,29 +1,30 @@
-//! Moving what keys take out of slabs that are nearly empty, a little at a time; see [`crate::memory`].
+//! Incremental defragmentation: moves keys and values out of nearly empty slabs. See [`crate::memory`].
 //!
-//! Cells say where entries lie, so that those which stay cost nothing but a look at their cell.
+//! A cell contains its entry's address, so entries that are not moved are never read.
 
 use super::space::Keyspace;
 use crate::memory::{Choice, shared_slabs};
 use crate::slot::{SLOT_COUNT, SlotIndex};
 
-/// Bytes that are moved between two questions whether time is up.
+/// Bytes moved between two checks of the time budget.
 const BATCH_BYTES: usize = 64 << 10;
-/// Slots without keys that are passed between two such questions.
+/// Empty slots skipped between two checks of the time budget.
 const BATCH_SLOTS: usize = 256;
-/// What a round has left, as it could not be moved, is no reason for another one until it has grown by one part in so many.
+/// Fragmentation that a round could not reclaim triggers another round only after it has grown by
+/// `1 / GROWTH_PART`.
 const GROWTH_PART: u64 = 8;
 
-/// What defragmentation has done since the start.
+/// Defragmentation counters since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DefragmentationStats {
-    /// Blocks that were moved.
+    /// Number of blocks moved.
     pub hits: u64,
-    /// Keys of which something was moved, and others.
+    /// Number of keys whose entry was moved. `key_misses` counts those that were left in place.
     pub key_hits: u64,
     pub key_misses: u64,
 }
 
-/// How far a round has come.
+/// The phase of a defragmentation round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Choose,
@@ -31,32 +32,35 @@ enum Stage {
     End,
 }
 
-/// The present round, and what the last one has left.
+/// State of the current round, and the result of the previous one.
 #[derive(Default)]
 pub(super) struct Defragmentation {
     stage: Option<Stage>,
-    /// Database, slot, and place in its table, at which it goes on.
+    /// Where to resume: database, slot and position in the slot's table.
     position: (usize, usize, u64),
-    /// Large collections of the last segment whose parts are still to be looked at, and the place in the last of them.
+    /// Large collections from the last segment whose blocks still have to be checked. `collection_place` is
+    /// the cursor within the last of them.
     collections: Vec<Box<[u8]>>,
     collection_place: u128,
-    /// Unused bytes that the last round could not give back.
+    /// Unused bytes that the previous round could not reclaim.
     left_bytes: u64,
-    /// Blocks that had been moved when the present round began, and bytes that lay unused.
+    /// Value of `stats.hits` when the current round started. `unused_before` is the unused bytes at that
+    /// time.
     hits_before: u64,
     unused_before: u64,
     pub stats: DefragmentationStats,
 }
 
 impl Keyspace {
-    /// Bytes that keys take in slabs, streams included, and bytes of these slabs that lie unused.
+    /// Returns the allocated and the unused bytes of all slabs in use, including those that hold streams.
     pub fn slab_use(&self) -> (u64, u64) {
         let (own, shared) = (&self.store.slabs, shared_slabs());
         (own.allocated_bytes() + shared.allocated_bytes(), own.unused_bytes() + shared.unused_bytes())
     }
 
-    /// Whether a round of defragmentation would give something back: more lies unused than that, not counting what the last
-    /// one has left because it could not be moved.
+    /// Whether a defragmentation round is worthwhile: the unused bytes must exceed both `ignored_bytes` and
+    /// `percent_min` percent of the allocated bytes. Bytes that the previous round could not reclaim are not
+    /// counted.
     #[inline]
     pub fn is_fragmented(&mut self, ignored_bytes: u64, percent_min: u64) -> bool {
         let (used, unused) = self.slab_use();
@@ -66,18 +70,17 @@ impl Keyspace {
         gain > ignored_bytes && gain * 100 > used * percent_min && gain > left / GROWTH_PART
     }
 
-    /// Whether a round is under way.
+    /// Whether a defragmentation round is in progress.
     #[inline]
     pub fn is_defragmenting(&self) -> bool {
         self.defragmentation.stage.is_some()
     }
 
-    /// What was moved so far.
     pub fn defragmentation_stats(&self) -> DefragmentationStats {
         self.defragmentation.stats
     }
 
-    /// Begin a round, unless one is under way.
+    /// Starts a round unless one is already in progress.
     pub fn begin_defragmentation(&mut self, choice: Choice) {
         if !self.is_defragmenting() {
             self.store.slabs.begin_drain(choice);
@@ -89,7 +92,7 @@ impl Keyspace {
         }
     }
 
-    /// Let the round end without moving any more.
+    /// Ends the current round early, without moving any more blocks.
     pub fn end_defragmentation(&mut self) {
         if self.is_defragmenting() {
             self.defragmentation.stage = Some(Stage::End);
@@ -98,8 +101,10 @@ impl Keyspace {
         }
     }
 
-    /// Go on with the round until `go_on` says no; true when there is more to do. While an image is written, nothing is
-    /// moved: it knows where a value lies that is half out.
+    /// Continues the round until `go_on` returns false. Returns true if work remains.
+    ///
+    /// Nothing is moved during a snapshot, because the snapshot may hold a pointer to a partially written
+    /// value.
     pub fn defragment_step(&mut self, mut go_on: impl FnMut() -> bool) -> bool {
         while let Some(stage) = self.defragmentation.stage {
             if self.has_image() {
@@ -118,7 +123,7 @@ impl Keyspace {
                 };
             }
             if self.defragmentation.stage.is_none() {
-                // Those that are kept for the next use were emptied for nothing otherwise.
+                // Release the cached empty slabs too, or draining them would have saved no memory.
                 self.store.slabs.release_unused();
                 self.defragmentation.left_bytes = self.left_by_round();
             } else if !go_on() {
@@ -128,8 +133,8 @@ impl Keyspace {
         false
     }
 
-    /// Unused bytes that another round would not give back either: all of them, if this one could move nothing. It says
-    /// nothing of what has become unused since it began.
+    /// Returns the unused bytes that another round could not reclaim either: all of them if this round moved
+    /// nothing. Bytes that became unused after the round started are excluded.
     fn left_by_round(&self) -> u64 {
         let Defragmentation { stats, hits_before, unused_before, .. } = self.defragmentation;
         if stats.hits == hits_before {
@@ -138,7 +143,8 @@ impl Keyspace {
         (self.store.slabs.left_bytes() + shared_slabs().left_bytes()).min(unused_before)
     }
 
-    /// Move some of what lies in the chosen slabs; true when all was looked at.
+    /// Moves one batch of blocks out of the draining slabs. Returns true once the whole keyspace has been
+    /// scanned.
     fn move_batch(&mut self) -> bool {
         self.store.slabs.allow_relocation(BATCH_BYTES);
         shared_slabs().allow_relocation(BATCH_BYTES);
@@ -164,7 +170,7 @@ impl Keyspace {
         self.defragmentation.position == (0, 0, 0)
     }
 
-    /// Move parts of a large collection. What is left of it comes next.
+    /// Moves one batch of a large collection's blocks, and requeues the collection if it is unfinished.
     fn move_parts(&mut self, key: Box<[u8]>) {
         let place = std::mem::take(&mut self.defragmentation.collection_place);
         let hashed = self.hasher.hash_key(&key);

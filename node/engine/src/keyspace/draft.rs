@@ -1,4 +1,4 @@
-//! Drafts: what is to become an entry, and the writing of it.
+//! Collects the parts of a new entry and writes them into a block.
 
 use std::ptr::NonNull;
 use std::sync::Arc;
@@ -9,21 +9,22 @@ use super::item::Item;
 use super::value::{NewValue, Value, ValueType};
 use crate::collections::Object;
 
-/// The longest value that is stored in its entry; longer ones get an allocation of their own, which replies share.
+/// Maximum size of a value stored inline in its entry. Longer values get a separate allocation, which replies
+/// share without copying.
 pub const EMBEDDED_VALUE_BYTES_MAX: usize = 16 << 10;
 
-/// A value in the form in which an entry holds it.
+/// A value in the representation that the entry will use.
 pub(super) enum Payload<'a> {
     ShortInt(u16),
     Int(i64),
     Bytes(&'a [u8]),
     Large(Arc<Vec<u8>>),
-    /// A long value that came in one piece but is short enough to be embedded.
+    /// A value that arrived in its own allocation but is short enough to be stored inline.
     Copied(Arc<Vec<u8>>),
     Object(Box<Object>),
 }
 
-/// All that makes an entry.
+/// The parts of an entry that has not been written yet.
 pub(super) struct EntryDraft<'a> {
     key: &'a [u8],
     payload: Payload<'a>,
@@ -33,7 +34,7 @@ pub(super) struct EntryDraft<'a> {
 }
 
 impl<'a> EntryDraft<'a> {
-    /// A key with a value.
+    /// Prepares an entry for `key` and `value`.
     #[inline]
     pub fn new(key: &'a [u8], value: NewValue<'a>, expiry_ms: Option<i64>, access: u32) -> Self {
         let mut value_type = ValueType::String;
@@ -58,14 +59,14 @@ impl<'a> EntryDraft<'a> {
         Self::with_payload(value_type, key, payload, expiry_ms, raw, access)
     }
 
-    /// The same with what memcached's protocol keeps beside the value.
+    /// Adds memcached item metadata.
     #[inline]
     pub fn with_item(self, item: Item) -> Self {
         Self { item, header: self.header.with_item(!item.is_usual()), ..self }
     }
 
-    /// What `entry` holds, under a key and with an expiry of its own. A large string is shared; an object is not
-    /// looked at, and `object` is what takes its place.
+    /// Prepares a copy of `entry` with the given key and expiry. A large string is shared. An object is not
+    /// copied: the caller passes the one to use as `object`.
     pub fn of(
         entry: EntryRef<'a>,
         object: Option<Box<Object>>,
@@ -79,7 +80,8 @@ impl<'a> EntryDraft<'a> {
             (None, Value::Bytes { bytes, .. }) => Payload::Bytes(bytes),
             (None, Value::Large(bytes)) => Payload::Large(Arc::clone(bytes)),
         };
-        // As in Valkey, a string that was too long beside its old key stays "raw" beside a shorter one.
+        // As in Valkey, a string that was too long for `embstr` with its old key stays "raw" when it gets a
+        // shorter key.
         let raw = header.is_raw()
             || header.value_type() == ValueType::String
                 && entry.encoding_name() == "raw"
@@ -100,7 +102,7 @@ impl<'a> EntryDraft<'a> {
         let (encoding, length) = match &payload {
             Payload::ShortInt(value) => (Encoding::ShortInt, *value),
             Payload::Int(_) => (Encoding::Int, 0),
-            // Embedded values are under 64 KiB.
+            // Inline values are shorter than 64 KiB, so the casts do not truncate.
             Payload::Bytes(bytes) => (Encoding::Bytes, bytes.len() as u16),
             Payload::Copied(bytes) => (Encoding::Bytes, bytes.len() as u16),
             Payload::Large(_) => (Encoding::Large, 0),
@@ -125,21 +127,24 @@ impl<'a> EntryDraft<'a> {
         Layout::new(self.header, self.key.len(), value_bytes)
     }
 
-    /// Bytes of the entry.
+    /// Returns the size of the entry in bytes.
     #[inline]
     pub fn size(&self) -> usize {
         self.layout().size()
     }
 
-    /// Write the entry, born in `epoch`.
+    /// Writes the entry into `block`, marked with the snapshot `epoch`.
     ///
     /// # Safety
-    /// `block` has room for `size()` bytes and is aligned to eight, and neither key nor value lies in it.
+    /// `block` must be 8-byte aligned and valid for writes of `size()` bytes, and must not overlap the key or
+    /// value.
     #[inline]
     pub unsafe fn write(self, block: NonNull<u8>, epoch: Epoch) {
         let Layout { key_start, key_bytes, value_start, .. } = self.layout();
-        // SAFETY: all of it lies within `size()` bytes; the header is aligned, the expiry behind it too, and a long
-        // key's length is at a multiple of four.
+        // SAFETY: every offset comes from the same layout as `size()`, so all writes are inside `block`,
+        // which the caller guarantees is 8-byte aligned and disjoint from the key and value. The header,
+        // expiry, item and long-key length are at multiples of 8, `Layout` aligns pointer values, and the
+        // integer is written unaligned.
         unsafe {
             block.cast::<Header>().write(self.header.with_epoch(epoch));
             if let Some(expiry_ms) = self.expiry_ms {
@@ -166,10 +171,13 @@ impl<'a> EntryDraft<'a> {
     }
 }
 
+/// Copies `bytes` to `target`.
+///
 /// # Safety
-/// There is room for the bytes at `target`, and they do not lie there.
+/// `target` must be valid for writes of `bytes.len()` bytes and must not overlap `bytes`.
 #[inline]
 unsafe fn copy_into(bytes: &[u8], target: NonNull<u8>) {
-    // SAFETY: the caller's promise.
+    // SAFETY: the source is a valid slice, and the caller guarantees that `target` has space for it and does
+    // not overlap it.
     unsafe { target.copy_from_nonoverlapping(NonNull::from(bytes).cast(), bytes.len()) };
 }

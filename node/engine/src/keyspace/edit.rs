@@ -1,4 +1,4 @@
-//! Several changes to one collection, whatever its form.
+//! Applies a series of changes to one collection, whether it is packed or an object.
 
 use super::hasher::KeyHasher;
 use super::keys::Keys;
@@ -6,48 +6,51 @@ use super::value::{Collection, HashedKey, NewExpiry, NewValue, Splice, ValueType
 use crate::collections::{Object, ObjectMut, PACKED_BYTES_MAX};
 use crate::memory::SlabAllocator;
 
-/// A small collection in a buffer of its own.
+/// A packed collection that was copied into a buffer for editing.
 pub trait PackedForm {
-    /// What TYPE says.
+    /// The type that TYPE reports.
     const VALUE_TYPE: ValueType;
 
-    /// The collection as it lies in an entry.
+    /// Copies a packed collection out of its entry.
     fn unpack(bytes: &[u8], flag: bool) -> Self;
 
-    /// The bytes for the entry, and its flag.
+    /// Returns the packed bytes to store in the entry. `flag` returns the type-specific flag to store with
+    /// them.
     fn bytes(&self) -> &[u8];
     fn flag(&self) -> bool;
 
-    /// Whether there are no members.
+    /// Whether the collection has no members.
     fn is_empty(&self) -> bool;
 
-    /// The same collection as a structure.
+    /// Converts the collection to an `Object`.
     fn to_object(&self, slabs: &mut SlabAllocator, hasher: &KeyHasher) -> Object;
 }
 
-/// A collection being changed: a small one in a buffer, until [`Edit::finish`]; a large one where it lies.
+/// An edit in progress. A packed collection is edited in a buffer and written back by [`Edit::finish`]; an
+/// object is edited in place.
 ///
-/// Dropping an edit forgets the changes to a small collection; those to a large one are made.
+/// Dropping an edit discards the changes to a packed collection. Changes to an object have already been
+/// applied.
 pub struct Edit<'k, 'a, P> {
     key: HashedKey<'k>,
     form: Form<'k, P>,
-    /// Present while the collection is in a buffer.
+    /// `Some` while the collection is packed.
     keys: Option<&'k mut Keys<'a>>,
-    /// Length of the packed bytes in the entry, if there is one.
+    /// Length of the packed value currently in the entry, or `None` if the key is new.
     packed_bytes: Option<usize>,
 }
 
-/// What is being changed.
+/// The representation of the collection being edited.
 pub enum Form<'k, P> {
     Packed(P),
     Object(ObjectMut<'k>),
 }
 
 impl<'k, 'a, P: PackedForm> Edit<'k, 'a, P> {
-    /// Begin to change the collection under a key; a missing one is `new`.
+    /// Starts editing the collection at `key`. If the key does not exist, `new` creates an empty collection.
     ///
     /// # Errors
-    /// The key holds something else.
+    /// [`WrongType`] if the key holds a value of another type.
     #[inline]
     pub fn begin(
         keys: &'k mut Keys<'a>,
@@ -65,13 +68,14 @@ impl<'k, 'a, P: PackedForm> Edit<'k, 'a, P> {
         })
     }
 
-    /// The collection, to be changed.
+    /// Returns the collection for modification.
     #[inline]
     pub fn form(&mut self) -> &mut Form<'k, P> {
         &mut self.form
     }
 
-    /// Turn a collection into a structure if its buffer has become too long; to be called after every change.
+    /// Converts a packed collection to an object if it exceeds `PACKED_BYTES_MAX`. Call this after every
+    /// change.
     #[inline]
     pub fn settle(&mut self) {
         if let Form::Packed(packed) = &self.form
@@ -81,7 +85,7 @@ impl<'k, 'a, P: PackedForm> Edit<'k, 'a, P> {
         }
     }
 
-    /// Turn a collection into a structure; the key must be there, or the collection not be empty.
+    /// Converts a packed collection to an object. The key must exist, or the collection must be non-empty.
     #[cold]
     pub fn promote(&mut self) {
         let (Form::Packed(packed), Some(keys)) = (&self.form, self.keys.take()) else { return };
@@ -93,7 +97,8 @@ impl<'k, 'a, P: PackedForm> Edit<'k, 'a, P> {
         self.form = Form::Object(object_of(keys, &self.key));
     }
 
-    /// Store what was changed; true if the collection is empty now, so that its key is to be removed.
+    /// Writes the changes back. Returns true if the collection is now empty, in which case the caller must
+    /// remove the key.
     #[inline]
     pub fn finish(self) -> bool {
         let packed = match self.form {

@@ -1,9 +1,9 @@
-//! What happens to keys beside the commands' own changes.
+//! Side effects on keys, such as expiry and eviction, that commands do not report themselves.
 
 use super::protection::Newcomers;
 use super::usage::Usage;
 
-/// Something that has happened to a key and is no command's own change.
+/// A keyspace event that is not reported by the command itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     Expired {
@@ -14,47 +14,47 @@ pub enum Effect {
         db: usize,
         key: Box<[u8]>,
     },
-    /// Fields of a hash were removed because their time was over; the key too, if they were the last.
+    /// Hash fields expired. If `emptied` is set, they were the last ones and the key was removed too.
     FieldsExpired {
         db: usize,
         key: Box<[u8]>,
         fields: Vec<Box<[u8]>>,
         emptied: bool,
     },
-    /// A command that reads looked it up, and it was not there.
+    /// A read command did not find the key.
     Missed {
         db: usize,
         key: Box<[u8]>,
     },
-    /// It came to be, or got another key's value.
+    /// The key was created, or received another key's value.
     Created {
         db: usize,
         key: Box<[u8]>,
     },
 }
 
-/// The effects since they were last taken, as far as they are wanted.
+/// Buffers the enabled kinds of side effects until the caller takes them.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// Whether keys that are removed unasked are recorded.
+    /// Whether expirations and evictions are recorded.
     pub removals_wanted: bool,
-    /// Whether that holds for expired keys as well that are only found when something is stored in their place.
+    /// Whether an expiration is also recorded when the expired key is simply overwritten.
     pub replacements_wanted: bool,
-    /// Whether keys that are looked up and not found are.
+    /// Whether lookup misses are recorded.
     pub misses_wanted: bool,
-    /// Whether keys that come to be are.
+    /// Whether key creations are recorded.
     pub creations_wanted: bool,
-    /// Whether deadlines are set by clients of a replica: no primary will say when they are over.
+    /// Whether TTLs are currently set by a client of this replica, so that no primary will expire those keys.
     pub deadlines_are_local: bool,
-    /// Keys that may be evicted, since it was asked for those that come.
+    /// Keys that became evictable since a search found none. `None` while they are not tracked.
     pub(super) newcomers: Option<Box<Newcomers>>,
-    /// How some of the keys are used, if that is wanted.
+    /// Log of accesses to sampled keys, if enabled.
     pub usage: Usage,
     list: Vec<Effect>,
 }
 
 impl Effects {
-    /// Note a key that was removed unasked, if that is wanted.
+    /// Records an expiration or eviction, if enabled.
     #[inline]
     pub(super) fn removed(&mut self, effect: impl FnOnce() -> Effect) {
         if self.removals_wanted {
@@ -62,7 +62,7 @@ impl Effects {
         }
     }
 
-    /// Note a key that was not found, if that is wanted.
+    /// Records a lookup miss, if enabled.
     #[inline]
     pub(super) fn missed(&mut self, db: usize, key: &[u8]) {
         if self.misses_wanted {
@@ -70,7 +70,7 @@ impl Effects {
         }
     }
 
-    /// Note a key that has come to be, if that is wanted.
+    /// Records a key creation, if enabled.
     #[inline]
     pub(super) fn created(&mut self, db: usize, key: &[u8]) {
         self.has_come(db, key);
@@ -79,18 +79,18 @@ impl Effects {
         }
     }
 
-    /// Whether there are none.
+    /// Whether no effects are pending.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
 
-    /// The effects since they were last taken, in order, left where they are.
+    /// Returns the pending effects in order, without removing them.
     pub fn as_slice(&self) -> &[Effect] {
         &self.list
     }
 
-    /// The effects since they were last taken, in order.
+    /// Removes and returns the pending effects in order.
     pub fn take(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.list)
     }

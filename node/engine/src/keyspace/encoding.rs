@@ -1,4 +1,4 @@
-//! What an entry says of itself to OBJECT ENCODING and MEMORY USAGE.
+//! Computes an entry's OBJECT ENCODING and MEMORY USAGE.
 
 use super::cell::Cell;
 use super::entry::EntryRef;
@@ -6,16 +6,16 @@ use super::value::{Collection, Value, ValueType};
 use crate::collections::packed_encoding_name;
 use crate::memory::SlabAllocator;
 
-/// Bytes of the block in which Valkey keeps key and value together when it calls the value `embstr`.
+/// Maximum size of the combined key and value allocation for which Valkey reports `embstr`.
 const EMBSTR_BLOCK_BYTES_MAX: usize = 128;
-/// What such a block takes beside the bytes of key and value, without the header of the key's length.
+/// Overhead of that allocation in Valkey, excluding the key's length header.
 const EMBSTR_OVERHEAD_BYTES: usize = 14;
 
-/// The counters of an `Arc` and the `Vec` in it, in front of a large value's bytes.
+/// Overhead of a large value: the reference counts of the `Arc` and the `Vec` header.
 const LARGE_OVERHEAD_BYTES: usize = 2 * size_of::<usize>() + size_of::<Vec<u8>>();
 
 impl EntryRef<'_> {
-    /// What OBJECT ENCODING says.
+    /// Returns the name that OBJECT ENCODING reports.
     pub fn encoding_name(self) -> &'static str {
         match (self.value_type(), self.collection()) {
             (ValueType::String, _) => self.string_encoding_name(),
@@ -36,7 +36,7 @@ impl EntryRef<'_> {
         }
     }
 
-    /// Bytes of memory that the key takes, with its value and its cell in the table.
+    /// Returns the memory used by the key, its value and its table cell.
     pub fn memory_bytes(self) -> usize {
         let block = SlabAllocator::usable_bytes(self.layout().size());
         let large = match self.value() {
@@ -47,7 +47,8 @@ impl EntryRef<'_> {
     }
 }
 
-/// Bytes of Valkey's block for a key and its value; keys from 32 bytes on have a longer header.
+/// Returns the size of Valkey's allocation for a key and value. Keys of 32 bytes or more have a longer
+/// header.
 fn embstr_block_bytes(key: &[u8], value: &[u8]) -> usize {
     let key_header_bytes = if key.len() < 32 { 1 } else { 3 };
     EMBSTR_OVERHEAD_BYTES + key_header_bytes + key.len() + value.len()

@@ -1,8 +1,8 @@
-//! Entries: a key with its value and expiry in one block.
+//! Entries: a key, its value and its expiry time, packed into one allocation.
 //!
-//! An entry is a [`Header`], then the expiry (eight bytes) if it has one, an [`Item`] if memcached's protocol keeps something
-//! unusual beside the value, the key's length (four bytes) if that is over 255, the key, and the value as its [`Encoding`] says. An entry does not know its block's size; it follows
-//! from the header.
+//! The layout is: a [`Header`]; the expiry time (8 bytes) if there is one; an [`Item`] if there is
+//! non-default memcached metadata; the key length (4 bytes) if it exceeds 255; the key; and the value in its
+//! [`Encoding`]. The block size is not stored, but computed from the header.
 
 use std::marker::PhantomData;
 use std::ptr::NonNull;
@@ -21,7 +21,7 @@ pub(super) const POINTER_BYTES: usize = size_of::<usize>();
 const _: () =
     assert!(size_of::<Arc<Vec<u8>>>() == POINTER_BYTES && size_of::<Box<Object>>() == POINTER_BYTES);
 
-/// Where the parts of an entry are, in bytes from its start.
+/// Byte offsets and lengths of the parts of an entry.
 #[derive(Clone, Copy)]
 pub(super) struct Layout {
     pub key_start: usize,
@@ -31,31 +31,31 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// `value_bytes` is what the value takes in the entry; the header says where the rest is.
+    /// Computes the layout from the header. `value_bytes` is the inline size of the value.
     #[inline]
     pub fn new(header: Header, key_bytes: usize, value_bytes: usize) -> Self {
         let key_start = header.key_start();
         let key_end = key_start + key_bytes;
-        // A pointer is aligned, so that it can be referred to where it lies.
+        // Align pointer values so that they can be borrowed in place.
         let pointer = matches!(header.encoding(), Encoding::Large | Encoding::Object);
         let value_start = if pointer { key_end.next_multiple_of(POINTER_BYTES) } else { key_end };
         Self { key_start, key_bytes, value_start, value_bytes }
     }
 
-    /// Bytes of the whole entry.
+    /// Returns the total size of the entry in bytes.
     #[inline]
     pub fn size(self) -> usize {
         self.value_start + self.value_bytes
     }
 }
 
-/// Where an [`Item`] stands in an entry that has one.
+/// Returns the offset of the [`Item`] in an entry that has one.
 #[inline]
 pub(super) fn item_start(header: Header) -> usize {
     HEADER_BYTES + usize::from(header.has_expiry()) * EXPIRY_BYTES
 }
 
-/// An entry as it lies in the keyspace.
+/// A shared reference to an entry in the keyspace.
 #[derive(Clone, Copy)]
 pub struct EntryRef<'a> {
     pointer: NonNull<u8>,
@@ -64,7 +64,7 @@ pub struct EntryRef<'a> {
 
 impl<'a> EntryRef<'a> {
     /// # Safety
-    /// `pointer` is a live entry's, which is neither changed nor freed during `'a`.
+    /// `pointer` must point to a live entry that is neither modified nor freed during `'a`.
     #[inline]
     pub(super) unsafe fn from_pointer(pointer: NonNull<u8>) -> Self {
         Self { pointer, lifetime: PhantomData }
@@ -77,7 +77,8 @@ impl<'a> EntryRef<'a> {
 
     #[inline]
     pub(super) fn header(self) -> Header {
-        // SAFETY: an entry starts with an aligned header.
+        // SAFETY: `pointer` points to an entry that is live for `'a`, and every entry is 8-byte aligned and
+        // starts with an initialised header.
         unsafe { self.pointer.cast::<Header>().read() }
     }
 
@@ -97,7 +98,8 @@ impl<'a> EntryRef<'a> {
     fn key_bytes(self) -> usize {
         let header = self.header();
         if header.has_long_key() {
-            // SAFETY: a long key's length stands before the key, aligned to four.
+            // SAFETY: the long-key flag is set, so the entry was written with a `u32` length directly before
+            // the key. Its offset is a multiple of 8, so it is aligned.
             unsafe {
                 self.pointer.add(header.key_start() - LONG_KEY_LENGTH_BYTES).cast::<u32>().read() as usize
             }
@@ -106,74 +108,79 @@ impl<'a> EntryRef<'a> {
         }
     }
 
-    /// Where it lies: of two keys that are there, no two are at the same place.
+    /// Returns the entry's address, which is unique among live entries.
     #[inline]
     pub fn address(self) -> usize {
         self.pointer.as_ptr() as usize
     }
 
-    /// Start to load it: whoever looks at several in a row waits once.
+    /// Prefetches the entry, so that the cache misses of several entries can overlap.
     #[inline]
     pub fn prefetch(self) {
         prefetch(self.pointer.as_ptr());
     }
 
-    /// The key.
     #[inline]
     pub fn key(self) -> &'a [u8] {
         let Layout { key_start, key_bytes, .. } = self.layout();
-        // SAFETY: the key's bytes lie there, and live as long as the entry.
+        // SAFETY: the layout comes from this entry's header, so the range is the initialised key. It is
+        // neither modified nor freed during `'a`.
         unsafe { std::slice::from_raw_parts(self.pointer.as_ptr().add(key_start), key_bytes) }
     }
 
-    /// What TYPE says.
+    /// Returns the type that TYPE reports.
     #[inline]
     pub fn value_type(self) -> ValueType {
         self.header().value_type()
     }
 
-    /// Unix time in milliseconds at which the key expires.
+    /// Returns the expiry as a Unix time in milliseconds, if the key has a TTL.
     #[inline]
     pub fn expiry_ms(self) -> Option<i64> {
-        // SAFETY: the expiry follows the header, aligned.
+        // SAFETY: the closure runs only if the expiry flag is set, in which case an initialised, aligned
+        // `i64` follows the header.
         self.header().has_expiry().then(|| unsafe { self.pointer.add(HEADER_BYTES).cast::<i64>().read() })
     }
 
-    /// What memcached's protocol keeps beside the value.
+    /// Returns the memcached item metadata, or the default if there is none.
     #[inline]
     pub fn item(self) -> Item {
         let header = self.header();
         if !header.has_item() {
             return Item::default();
         }
-        // SAFETY: that is where it stands, aligned to eight.
+        // SAFETY: the item flag is set, so an initialised `Item` is at `item_start`, which is a multiple of
+        // 8.
         unsafe { self.pointer.add(item_start(header)).cast::<Item>().read() }
     }
 
-    /// Whether a client of memcached's protocol has got the value.
+    /// Whether a memcached client has fetched the value.
     #[inline]
     pub fn is_fetched(self) -> bool {
         self.header().is_fetched()
     }
 
-    /// Whether the key's time is over.
+    /// Whether the key has expired at `now_ms`.
     #[inline]
     pub fn is_expired(self, now_ms: i64) -> bool {
         self.expiry_ms().is_some_and(|expiry_ms| expiry_ms <= now_ms)
     }
 
-    /// The 24 bits that record when or how often the key was used.
+    /// Returns the 24 access bits that the eviction policy uses.
     #[inline]
     pub fn access(self) -> u32 {
         self.header().access()
     }
 
-    /// The value of a string. (Of a packed collection, its bytes; of an object, nothing: see [`Self::collection`].)
+    /// Returns the value of a string. For a packed collection this is its raw bytes, and for an object it is
+    /// empty; use [`Self::collection`] for those.
     #[inline]
     pub fn value(self) -> Value<'a> {
         let header = self.header();
         let Layout { value_start, value_bytes, .. } = self.layout();
-        // SAFETY: the value lies there, in the form the encoding says, and lives as long as the entry.
+        // SAFETY: the header's encoding records which type was written at `value_start`, and each arm reads
+        // that type. `Layout` aligns the `Arc`, and the integer is read unaligned. The value is neither
+        // modified nor freed during `'a`.
         unsafe {
             let at = self.pointer.add(value_start);
             match header.encoding() {
@@ -189,7 +196,7 @@ impl<'a> EntryRef<'a> {
         }
     }
 
-    /// The value of what is no string.
+    /// Returns the value of a non-string key.
     #[inline]
     pub fn collection(self) -> Collection<'a> {
         if let Some(object) = self.object() {
@@ -201,31 +208,32 @@ impl<'a> EntryRef<'a> {
         }
     }
 
-    /// Whether the value is a structure.
+    /// Whether the value is an `Object`.
     #[inline]
     pub(super) fn is_object(self) -> bool {
         self.header().encoding() == Encoding::Object
     }
 
-    /// Whether it takes long to write or to copy the value.
+    /// Whether the value is an object that is slow to serialize or copy.
     #[inline]
     pub fn is_large(self) -> bool {
         self.object().is_some_and(Object::is_large)
     }
 
-    /// Bytes of the structure that the value is.
+    /// Returns the memory used by the value if it is an `Object`, otherwise 0.
     pub(super) fn object_bytes(self) -> usize {
         self.object().map_or(0, Object::memory_bytes)
     }
 
-    /// The structure that the value is, if it is one.
+    /// Returns the value if it is an `Object`.
     #[inline]
     pub(crate) fn object(self) -> Option<&'a Object> {
         if self.header().encoding() != Encoding::Object {
             return None;
         }
         let Layout { value_start, .. } = self.layout();
-        // SAFETY: that is where the aligned `Box` is, and it lives as long as the entry.
+        // SAFETY: the encoding is `Object`, so an initialised, aligned `Box<Object>` is at `value_start`. The
+        // entry owns it and stays live and unmodified during `'a`.
         Some(unsafe { self.pointer.add(value_start).cast::<Box<Object>>().as_ref() })
     }
 }

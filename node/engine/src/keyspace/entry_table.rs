@@ -1,4 +1,4 @@
-//! A table of entries: the keys of one slot.
+//! The hash table of entries for one slot.
 
 use std::ptr::NonNull;
 
@@ -16,11 +16,12 @@ use super::table::Table;
 use super::value::{HashedKey, NewExpiry, NewValue};
 use crate::collections::Object;
 
-/// Cache lines of an entry that are asked for ahead: the processor finds out by itself that more are read in a row.
+/// Number of an entry's cache lines to prefetch. The hardware prefetcher detects longer sequential reads by
+/// itself.
 const ENTRY_LINES: usize = 3;
 
-/// The keys of one slot. Owns its entries, but not the allocator they lie in, which is passed in and must always be
-/// the same. A table that is dropped without being emptied leaks its entries.
+/// The keys of one slot. The table owns its entries but not their allocator, so every call must pass the same
+/// one. Dropping a non-empty table leaks its entries.
 pub(super) struct EntryTable(Table);
 
 impl EntryTable {
@@ -36,7 +37,7 @@ impl EntryTable {
         self.0.volatile_len()
     }
 
-    /// Bytes of the table without its entries.
+    /// Returns the memory used by the table, excluding its entries.
     pub fn memory_bytes(&self) -> usize {
         self.0.memory_bytes()
     }
@@ -48,70 +49,78 @@ impl EntryTable {
 
     #[inline]
     pub fn find(&self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
-        // SAFETY: the cells' entries are alive, and not changed while the table is borrowed.
+        // SAFETY: every cell points to a live entry that the table owns. The result borrows `self`, so the
+        // entry cannot be modified or freed while it is in use.
         self.pointer(key).map(|pointer| unsafe { EntryRef::from_pointer(pointer) })
     }
 
-    /// The first entry that is looked at for a hash, whatever its key.
+    /// Returns the first entry whose tag matches `hash`, without comparing keys.
     #[inline]
     pub fn find_by_hash(&self, hash: u64) -> Option<EntryRef<'_>> {
-        // SAFETY: as in `find`.
+        // SAFETY: the cell points to a live entry that the table owns, and the result borrows `self`, which
+        // prevents modification.
         self.0.find(hash, |_| true).map(|cell| unsafe { EntryRef::from_pointer(cell.pointer()) })
     }
 
-    /// The entry of `key`, to be changed: a running image has it by then. `db` is the database the table belongs to,
-    /// as the image numbers it; here and below.
+    /// Returns the entry for `key` for modification, after writing it to the snapshot in progress if
+    /// necessary.
+    ///
+    /// In all methods of this type, `db` is the number of the table's database in that snapshot.
     #[inline]
     pub fn find_mut(&mut self, store: &mut Store, db: usize, key: &HashedKey<'_>) -> Option<EntryMut<'_>> {
-        // SAFETY: the cells' entries are alive, and the table is borrowed mutably.
+        // SAFETY: the cell points to a live entry that the table owns, and the result borrows `self` mutably,
+        // so no other reference to the entry exists.
         let mut entry = self.pointer(key).map(|pointer| unsafe { EntryMut::from_pointer(pointer) })?;
         entry.release(store, db);
         Some(entry)
     }
 
-    /// Set the access bits of a key's entry, which an image that is being written need not know of.
+    /// Sets a key's access bits. This does not trigger a copy-on-write for a snapshot in progress.
     pub fn set_access(&mut self, key: &HashedKey<'_>, access: u32) {
         if let Some(pointer) = self.pointer(key) {
-            // SAFETY: as in `find_mut`.
+            // SAFETY: the cell points to a live entry that the table owns, and `&mut self` rules out other
+            // references to it.
             unsafe { EntryMut::from_pointer(pointer) }.set_access(access);
         }
     }
 
-    /// Where a scan meets the key, or would; see [`Table::place`].
+    /// Returns the scan position of `key`, whether or not it exists; see [`Table::place`].
     pub fn place(&self, key: &HashedKey<'_>) -> u64 {
         self.0.place(key.hash)
     }
 
-    /// Start to load the cells in which `find` will look.
+    /// Prefetches the cells that `find` will probe.
     #[inline]
     pub fn prefetch_cells(&self, key: &HashedKey<'_>) {
         prefetch(self.0.probe_address(key.hash));
     }
 
-    /// Start to load the entry that `find` will probably return, waiting for the cells; false if it will return none.
+    /// Reads the cells and prefetches the entry that `find` will probably return. Returns false if `find`
+    /// will return `None`.
     #[inline]
     pub fn prefetch_entry(&self, key: &HashedKey<'_>) -> bool {
         let cell = self.0.find(key.hash, |_| true);
         if let Some(cell) = cell {
-            // Its length is not known before it has come.
+            // The entry's size is unknown until it is loaded, so prefetch a fixed number of lines.
             let entry = cell.pointer().as_ptr();
             (0..ENTRY_LINES).for_each(|line| prefetch(entry.wrapping_add(line * LINE_BYTES)));
         }
         cell.is_some()
     }
 
-    /// Start to load the cells that make way for a new key.
+    /// Prefetches the cells that inserting `key` will shift.
     #[inline]
     pub fn prefetch_room(&self, key: &HashedKey<'_>) {
         self.0.prefetch_room(key.hash);
     }
 
-    /// Let the entry of `key` become what `change` makes of it; false if there is none.
+    /// Replaces the entry for `key` with the result of `change`. Returns false if the key does not exist.
     #[inline]
     pub fn change(&mut self, key: &HashedKey<'_>, change: impl FnOnce(EntryBox) -> EntryBox) -> bool {
         let matches = |cell| has_key(cell, key.bytes);
         let updated = self.0.update(key.hash, matches, |cell| {
-            // SAFETY: the cell's entry is alive, and the cell gets another one or the same again.
+            // SAFETY: the cell's entry is live. Ownership passes to `change`, and the cell is overwritten
+            // with the returned entry before it is dereferenced again.
             let entry = change(unsafe { EntryBox::from_pointer(cell.pointer()) });
             let (volatile, object) = (entry.get().header().has_expiry(), entry.get().is_object());
             cell.moved_to(entry.into_pointer()).with_volatile(volatile).with_object(object)
@@ -119,10 +128,10 @@ impl EntryTable {
         updated.is_some()
     }
 
-    /// Store a value under `key`, new or in the place of what it held, with what `item` gives beside it; true if the key is
-    /// new.
+    /// Stores a value under `key`, replacing any existing one. Returns true if the key is new.
     ///
-    /// `access` gives the access bits, by the entry that was there, the value, and whether the key expires.
+    /// `item` computes the memcached metadata from the old entry. `access` computes the access bits from the
+    /// old entry, the new value and whether the key has a TTL.
     #[inline(always)]
     #[expect(clippy::too_many_arguments, reason = "they are the parts of a keyspace, each its own borrow")]
     pub fn set(
@@ -158,7 +167,7 @@ impl EntryTable {
         !replaced
     }
 
-    /// Put an entry into the place of the one with its key, if there is one, or add it.
+    /// Inserts an entry, replacing any existing entry with the same key.
     pub fn put(
         &mut self,
         store: &mut Store,
@@ -173,48 +182,51 @@ impl EntryTable {
         self.insert(store, hasher, key.hash, entry);
     }
 
-    /// Add an entry, whose key must not be in the table.
+    /// Inserts an entry whose key must not be in the table.
     pub fn insert(&mut self, store: &mut Store, hasher: &KeyHasher, hash: u64, entry: EntryBox) {
         let (volatile, object) = (entry.get().header().has_expiry(), entry.get().is_object());
         let cell = Cell::new(hash, entry.into_pointer(), volatile).with_object(object);
         self.0.insert(&mut store.slabs, hash, cell, |cell| hasher.hash(entry_of(&cell).key()));
     }
 
-    /// Take the entry of `key` out.
+    /// Unlinks and returns the entry for `key`.
     pub fn remove(&mut self, store: &mut Store, key: &HashedKey<'_>) -> Option<EntryBox> {
         let cell = self.0.remove(&mut store.slabs, key.hash, |cell| has_key(cell, key.bytes))?;
-        // SAFETY: the entry was alive, and its cell is gone.
+        // SAFETY: the table owned this live entry, and its only cell was just removed, so ownership passes to
+        // the `EntryBox`.
         Some(unsafe { EntryBox::from_pointer(cell.pointer()) })
     }
 
-    /// Take some entry out.
+    /// Unlinks and returns an arbitrary entry.
     pub fn pop(&mut self, store: &mut Store) -> Option<EntryBox> {
         let cell = self.0.pop(&mut store.slabs)?;
-        // SAFETY: as in `remove`.
+        // SAFETY: the table owned this live entry, and its only cell was just popped, so ownership passes to
+        // the `EntryBox`.
         Some(unsafe { EntryBox::from_pointer(cell.pointer()) })
     }
 
-    /// Free all entries.
+    /// Removes and frees all entries.
     pub fn clear(&mut self, store: &mut Store, db: usize) {
         while let Some(entry) = self.pop(store) {
             entry.dispose(store, db);
         }
     }
 
-    /// An entry of this key's hash expires at a time. To be called when the entry is in the table.
+    /// Records the expiry time of `key`. Call this after the entry has been inserted.
     #[inline]
     pub fn note_expiry(&mut self, key: &HashedKey<'_>, expiry_ms: i64) {
         self.0.note_expiry(key.hash, expiry_ms);
     }
 
-    /// Visit up to `max` entries whose time is over, for the caller to remove; see [`Table::due`].
+    /// Visits up to `max` expired entries, which the caller must remove; see [`Table::due`].
     pub fn due(&mut self, now_ms: i64, max: usize, mut visit: impl FnMut(EntryRef<'_>)) -> i64 {
         let expiry_ms = |cell: Cell| entry_of(&cell).expiry_ms().unwrap_or(NEVER_MS);
         self.0.due(now_ms, max, expiry_ms, |cell| visit(entry_of(&cell)))
     }
 
-    /// Move entries out of slabs that are being emptied: those of the segment at a place, see [`Table::relocate`]. The keys of
-    /// large collections, whose parts may lie there too, are added to `collections`. There must be no image.
+    /// Moves the entries of the segment at position `from` out of draining slabs; see [`Table::relocate`].
+    /// Appends the keys of large collections to `collections`, because their blocks may need to move too.
+    /// Must not be called during a snapshot.
     pub fn relocate(
         &mut self,
         store: &mut Store,
@@ -225,7 +237,8 @@ impl EntryTable {
         debug_assert!(store.image.is_none());
         let next = self.0.relocate(&mut store.slabs, from, &mut |slabs, cell| {
             let mut new = cell;
-            // SAFETY: the entry is alive, and only its cell refers to it: an image, which might as well, is not there.
+            // SAFETY: the entry is a live block from `slabs`. No snapshot is in progress, so its cell holds
+            // the only pointer to it, and the callback updates that cell.
             let moved = unsafe { slabs.relocate(cell.pointer(), |block| new = cell.moved_to(block)) };
             stats.hits += u64::from(moved);
             stats.key_hits += u64::from(moved);
@@ -236,21 +249,23 @@ impl EntryTable {
             new
         });
         if store.slabs.relocation_was_cut() {
-            // The same segment comes again, and with it these.
+            // This segment will be processed again, which collects these keys again.
             collections.clear();
             return Some(from);
         }
         next
     }
 
-    /// The large collection that a key holds, for its parts to be moved and for nothing else.
+    /// Returns the object at `key` without triggering a snapshot copy-on-write. Use it only to relocate the
+    /// object's blocks.
     pub fn object_to_move(&mut self, key: &HashedKey<'_>) -> Option<&mut Object> {
-        // SAFETY: as in `find_mut`.
+        // SAFETY: the cell points to a live entry that the table owns, and the result borrows `self` mutably,
+        // so the access is exclusive.
         self.pointer(key).and_then(|pointer| unsafe { EntryMut::from_pointer(pointer) }.into_object())
     }
 
-    /// Visit up to `left` entries in order from the one at `rank` on, only such that expire if `volatile_only`; `left` is
-    /// lowered by their number.
+    /// Visits up to `left` entries in table order, starting at `rank`, and subtracts the number visited from
+    /// `left`. With `volatile_only`, only entries with a TTL are visited.
     pub fn walk<'a>(
         &'a self,
         rank: usize,
@@ -258,7 +273,8 @@ impl EntryTable {
         left: &mut usize,
         visit: &mut dyn FnMut(EntryRef<'a>),
     ) {
-        // SAFETY: as in `find`.
+        // SAFETY: every cell points to a live entry that the table owns, and `self` is borrowed for `'a`,
+        // which prevents modification.
         let mut visit_cell = |cell: Cell| visit(unsafe { EntryRef::from_pointer(cell.pointer()) });
         if volatile_only {
             self.0.walk_volatile(rank, left, &mut visit_cell);
@@ -274,15 +290,17 @@ impl EntryTable {
         budget: &mut usize,
         visit: &mut dyn FnMut(EntryRef<'a>),
     ) -> Option<u64> {
-        // SAFETY: as in `find`.
+        // SAFETY: every cell points to a live entry that the table owns, and `self` is borrowed for `'a`,
+        // which prevents modification.
         self.0.scan(from, budget, &mut |cell| visit(unsafe { EntryRef::from_pointer(cell.pointer()) }))
     }
 }
 
-/// The entry of a cell of a table that is borrowed as long as `cell` is.
+/// Returns the entry that `cell` points to. The cell's table must stay borrowed for as long as `cell` is.
 #[inline]
 fn entry_of(cell: &Cell) -> EntryRef<'_> {
-    // SAFETY: called for cells of this module's tables only, which point to live entries.
+    // SAFETY: this private function is called only with cells of an `EntryTable` that is currently borrowed,
+    // and those point to live entries.
     unsafe { EntryRef::from_pointer(cell.pointer()) }
 }
 

@@ -1,30 +1,32 @@
-//! Active expiry: removing keys whose time is over, though no command looks them up.
+//! Active expiry: removes expired keys that no command accesses.
 
 use super::database::Database;
 use super::deadlines::NEVER_MS;
 use super::space::Keyspace;
 
-/// Keys removed between two questions whether time is up.
+/// Keys removed between two checks of the time budget.
 const BATCH_KEYS: usize = 32;
 
 impl Keyspace {
-    /// A Unix time in milliseconds before which no key and no field of a hash expires, if any ever does.
+    /// Returns a lower bound (Unix milliseconds) on the next expiry of any key or hash field, or `None` if
+    /// nothing is scheduled to expire.
     #[inline]
     pub fn earliest_expiry_ms(&self) -> Option<i64> {
         (self.earliest_expiry_ms != NEVER_MS).then_some(self.earliest_expiry_ms)
     }
 
-    /// Remove keys whose time is over, until `go_on` says no (it is asked after every few keys) or there are none. True
-    /// when time was up before.
+    /// Removes expired keys until none are left or `go_on`, which is called after each batch, returns false.
+    /// Returns true if it stopped early.
     ///
-    /// Slots take turns: each step goes on behind the slot in which the last one ended.
+    /// Slots are processed round-robin: each step resumes after the slot in which the previous one stopped.
     pub fn expire_step(&mut self, now_ms: i64, mut go_on: impl FnMut() -> bool) -> bool {
         if self.earliest_expiry_ms > now_ms {
             return false;
         }
         let mut due: Vec<Box<[u8]>> = Vec::with_capacity(BATCH_KEYS);
         let (mut db, mut from) = self.expiry_position;
-        // The first database is looked through twice: from where the last step ended, and up to there.
+        // The starting database is visited twice: once from the resume position, and once more for the slots
+        // before it.
         let mut databases_left = self.databases.numbers().count() + 1;
         while databases_left > 0 {
             let Some(slot) = self.databases[db].next_due_slot(from, now_ms) else {
@@ -48,7 +50,7 @@ impl Keyspace {
         false
     }
 
-    /// Find out when something expires next.
+    /// Recomputes the lower bound on the next expiry time.
     pub(super) fn find_earliest_expiry(&mut self) {
         let earliest = self.databases.iter().map(Database::earliest_expiry_ms).min();
         self.earliest_expiry_ms = earliest.unwrap_or(NEVER_MS);
@@ -69,7 +71,7 @@ mod tests {
         keyspace.database_mut(db).set(&key, NewValue::Int(1), NewExpiry::At(expiry_ms));
     }
 
-    /// Remove what is over, and return how many keys are left.
+    /// Removes all expired keys and returns the number of remaining keys.
     fn left(keyspace: &mut Keyspace, now_ms: i64) -> u64 {
         assert!(!keyspace.expire_step(now_ms, || true));
         keyspace.total_len()
@@ -80,7 +82,8 @@ mod tests {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
         let mut rng = Rng::from_seed(3);
         let mut deadlines = Vec::new();
-        // One hash tag: all of them are in one table, in which segments have to split twice.
+        // A common hash tag puts all keys in one table, which is large enough for two levels of segment
+        // splits.
         for index in 0..20_000 {
             let expiry_ms = NOW_MS + rng.below(1_000) as i64;
             set(&mut keyspace, 0, &format!("{{tag}}:{index}"), expiry_ms);
@@ -120,7 +123,7 @@ mod tests {
         keyspace.move_key(0, 2, &moved);
         keyspace.copy_key(0, &copied, 3, &copied);
         keyspace.swap(1, 3);
-        // A deadline that is kept, as by a later SET KEEPTTL.
+        // Overwrite the value but keep the TTL, as SET KEEPTTL does.
         let mut keys = Keys::new(&mut keyspace, 0, NOW_MS - 1, true);
         keys.set(&loaded, NewValue::Bytes(b"a value that needs another block"), NewExpiry::Keep);
         assert_eq!(left(&mut keyspace, NOW_MS - 1), 6);

@@ -1,28 +1,28 @@
-//! Active expiry of hashes' fields: removing expired ones that no command looks up.
+//! Active expiry of hash fields: removes expired fields that no command accesses.
 
 use super::effects::Effect;
 use super::space::Keyspace;
 use crate::collections::{Object, ObjectMut};
 
-/// Fields looked at between two questions whether time is up.
+/// Fields examined between two checks of the time budget.
 const BATCH_FIELDS: usize = 64;
 
-/// After this, hashes that are hidden are looked at again: they may be seen by then.
+/// Delay before a hash in a hidden slot is checked again, since the slot may be visible by then.
 const HIDDEN_WAIT_MS: i64 = 1_000;
 
-/// What was found of one hash.
+/// The result of expiring the fields of one hash.
 pub(super) enum Found {
-    /// No hash, or none with fields that expire.
+    /// The key is not a hash, or has no fields with a TTL.
     Nothing,
-    /// Fields whose time is not over, as far as was looked.
+    /// Fields with a TTL remain, but none is due for removal.
     Living,
-    /// Time was up before all had been looked at.
+    /// The time budget ran out before all fields were examined.
     Unfinished,
 }
 
 impl Keyspace {
-    /// Remove fields of hashes whose time is over, and hashes with their last one, until `go_on` says no (it is asked
-    /// after every few fields) or there are none. True when time was up before.
+    /// Removes expired hash fields, and hashes that become empty, until none are left or `go_on`, which is
+    /// called after each batch, returns false. Returns true if it stopped early.
     pub fn expire_fields_step(&mut self, now_ms: i64, mut go_on: impl FnMut() -> bool) -> bool {
         if self.earliest_expiry_ms > now_ms {
             return false;
@@ -56,7 +56,8 @@ impl Keyspace {
     ) -> Found {
         let hashed = self.hasher().hash_key(key);
         if self.databases[db].is_hidden(hashed.slot) {
-            // Who sends the key, or has it now, decides about its fields.
+            // The fields of a hidden key are expired by the node that is migrating it here, or that now owns
+            // it.
             return Found::Living;
         }
         let (mut expired, mut found) = (Vec::new(), Found::Living);

@@ -1,4 +1,5 @@
-//! Active expiry on a replica: its keys are the primary's to remove, except for those that its own clients have written.
+//! Active expiry on a writable replica. The primary expires replicated keys, so the replica expires only
+//! those whose TTL its own clients have set.
 
 use std::ops::Bound;
 
@@ -6,11 +7,11 @@ use super::expire_fields::Found;
 use super::space::Keyspace;
 
 impl Keyspace {
-    /// Walk on through the keys that clients of this replica have given a deadline, removing those whose time is over, until
-    /// `go_on` says no or the walk comes to its end. True when time was up before.
+    /// Continues the scan over keys whose TTL was set by this replica's clients and removes the expired ones,
+    /// until the scan ends or `go_on` returns false. Returns true if it stopped early.
     ///
-    /// As in Redis, it is known by their names: what the primary stores under one of them meanwhile goes by this node's
-    /// clock as well.
+    /// As in Redis, these keys are tracked by name. If the primary overwrites one, the new value also expires
+    /// by this node's clock.
     pub fn expire_local_step(&mut self, now_ms: i64, mut go_on: impl FnMut() -> bool) -> bool {
         loop {
             let (db, last) = &mut self.local_expiry_position;
@@ -35,7 +36,8 @@ impl Keyspace {
         }
     }
 
-    /// Remove what is over of a key; whether something is left of it that has a deadline.
+    /// Removes the key or its fields if they have expired. Returns whether the key or any field still has a
+    /// TTL.
     fn is_left_after(
         &mut self,
         db: usize,
@@ -70,7 +72,7 @@ mod tests {
              HSETEX hash PX 60000 FIELDS 1 field v\nSET kept v EX 1000\nSET lasting v PX 60000\nPERSIST lasting",
         );
         host.core.server.now.unix_us += 120_000_000;
-        // A slice may end early on a busy machine.
+        // A time slice may end early on a busy machine.
         for _ in 0..20 {
             host.core.tick();
         }
@@ -79,7 +81,7 @@ mod tests {
             assert!(keyspace.database(0).find(&keyspace.hash_key(name.as_bytes())).is_some(), "{name}");
         }
         assert_eq!((keyspace.database(0).len(), keyspace.database(3).len()), (3, 0));
-        // What is done with is forgotten.
+        // Keys that were removed or lost their TTL are no longer tracked.
         assert_eq!(host.core.keyspace.databases[0].local_expiries.len(), 1);
     }
 }

@@ -1,41 +1,41 @@
-//! The eight bytes every entry starts with.
+//! The eight-byte header at the start of every entry.
 
 use super::entry::{EXPIRY_BYTES, LONG_KEY_LENGTH_BYTES};
 use super::item::Item;
 use super::value::ValueType;
 
-/// How an entry holds its value.
+/// How an entry stores its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Encoding {
-    /// Bytes after the key; the header has their number.
+    /// Inline bytes after the key. The header holds the length.
     Bytes = 0,
-    /// An integer from 0 to 65 535, in the header where the number of bytes would be.
+    /// An integer from 0 to 65,535, stored in the header's length field.
     ShortInt = 1,
     /// A 64-bit integer after the key.
     Int = 2,
-    /// A pointer after the key, to an `Arc`'s contents: a `Vec<u8>`.
+    /// An `Arc<Vec<u8>>` after the key.
     Large = 3,
-    /// A pointer after the key, to a `Box`'s contents: an `Object`.
+    /// A `Box<Object>` after the key.
     Object = 4,
 }
 
-/// From the lowest bit: type (3), whether it was fetched, encoding (3), flags (4), epoch (5), access (24), key length (8), value
-/// length (16).
+/// Bit layout, from the lowest bit: type (3), fetched flag (1), encoding (3), flags (4), epoch (5), access
+/// bits (24), key length (8), value length (16).
 #[derive(Clone, Copy)]
 #[repr(transparent)]
 pub(super) struct Header(u64);
 
-/// Bytes of a header.
 pub(super) const HEADER_BYTES: usize = size_of::<Header>();
 
-/// Keys up to this length have it in the header.
+/// Maximum key length that fits in the header.
 pub(super) const SHORT_KEY_BYTES_MAX: usize = u8::MAX as usize;
 
 const ENCODING_SHIFT: u32 = 4;
 const FLAG_FETCHED: u64 = 1 << 3;
-// The next three say what stands between header and key. What each takes is four times the place of its bit among them, so
-// that all three together are a number of bytes.
+// These three flags mark the optional fields between the header and the key. They are positioned so that,
+// after shifting, each flag equals the size of its field (4, 8 and 16 bytes). One shift and mask then gives
+// the total size.
 const FLAG_LONG_KEY: u64 = 1 << 7;
 const FLAG_EXPIRY: u64 = 1 << 8;
 const FLAG_ITEM: u64 = 1 << 9;
@@ -55,16 +55,17 @@ const KEY_LENGTH_SHIFT: u32 = 40;
 const VALUE_LENGTH_SHIFT: u32 = 48;
 const VALUE_LENGTH_MASK: u64 = 0xffff << VALUE_LENGTH_SHIFT;
 
-/// How many epochs there are; after the last one comes the first.
+/// Number of distinct epochs. The epoch counter wraps around.
 pub(super) const EPOCH_COUNT: u64 = 32;
 
-/// Which image an entry was born after or is out of: where its bits are in a header.
+/// A snapshot generation: the last snapshot that an entry was written to or created after. Stored pre-shifted
+/// to its position in the header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(transparent)]
 pub(super) struct Epoch(u64);
 
 impl Epoch {
-    /// The one after this one.
+    /// Returns the next epoch, wrapping around.
     pub fn next(self) -> Self {
         Self((self.0 + (1 << EPOCH_SHIFT)) & EPOCH_MASK)
     }
@@ -98,7 +99,7 @@ impl Header {
         Self(self.0 & !FLAG_RAW | (u64::from(raw) * FLAG_RAW))
     }
 
-    /// Set the access bits, of which there are 24.
+    /// Returns the header with its 24 access bits replaced.
     pub fn with_access(self, access: u32) -> Self {
         Self(self.0 & !ACCESS_MASK | u64::from(access) << ACCESS_SHIFT & ACCESS_MASK)
     }
@@ -139,25 +140,25 @@ impl Header {
         self.0 & FLAG_EXPIRY != 0
     }
 
-    /// Whether it has what memcached's protocol keeps beside a value.
+    /// Whether the entry stores memcached item metadata.
     #[inline]
     pub fn has_item(self) -> bool {
         self.0 & FLAG_ITEM != 0
     }
 
-    /// Whether a client of memcached's protocol has got the value.
+    /// Whether a memcached client has fetched the value.
     #[inline]
     pub fn is_fetched(self) -> bool {
         self.0 & FLAG_FETCHED != 0
     }
 
-    /// Where the key begins, in bytes from the start of the entry.
+    /// Returns the byte offset of the key within the entry.
     #[inline]
     pub fn key_start(self) -> usize {
         HEADER_BYTES + (self.0 >> BETWEEN_SHIFT & BETWEEN_MASK) as usize
     }
 
-    /// Whether the key's length stands behind the header instead of in it.
+    /// Whether the key length is stored after the header instead of in it.
     #[inline]
     pub fn has_long_key(self) -> bool {
         self.0 & FLAG_LONG_KEY != 0
@@ -178,13 +179,13 @@ impl Header {
         ((self.0 & ACCESS_MASK) >> ACCESS_SHIFT) as u32
     }
 
-    /// The key's length, unless it is long.
+    /// Returns the key length. Not valid for long keys.
     #[inline]
     pub fn short_key_bytes(self) -> usize {
         (self.0 >> KEY_LENGTH_SHIFT & 0xff) as usize
     }
 
-    /// Bytes of the value, or the value itself, as the encoding says.
+    /// Returns the length of an inline value, or the value itself for `ShortInt`.
     #[inline]
     pub fn value_length(self) -> u16 {
         (self.0 >> VALUE_LENGTH_SHIFT) as u16

@@ -1,13 +1,15 @@
-//! The image of a keyspace as it was at one moment, the *cut*, while it is written out.
+//! Forkless point-in-time snapshots of the keyspace, using copy-on-write per entry.
 //!
-//! Every entry's header has an epoch. Beginning an image raises the store's: entries of another epoch are not yet out,
-//! and those that are stored from then on are none of the image's business. The walk writes what is not out, table by
-//! table. Whoever is about to change an entry or to remove it has it written first ([`Store::release`],
-//! [`Store::part_with`]); while no image is written, those only mark it. Nothing is ever copied but what changes.
+//! Every entry's header holds an epoch. Starting a snapshot increments the store's epoch. Entries with any
+//! other epoch still have to be written, while entries stored later get the new epoch and are ignored. A
+//! background scan writes the pending entries table by table. An entry that is about to be modified or
+//! removed is written first ([`Store::release`], [`Store::part_with`]); if no snapshot is in progress, these
+//! hooks write nothing. Only entries that change need extra memory.
 //!
-//! A large value is written in slices by the walk. A command that is to change one waits until it is out, see
-//! [`Keyspace::conflicts_with_image`]; one that is removed goes over to the image, which frees it when it is out.
-//! Records of other keys that are written meanwhile stand aside until its last slice.
+//! The scan writes a large value in slices. A command that would modify it blocks until it is fully written;
+//! see [`Keyspace::conflicts_with_image`]. If it is removed, the snapshot takes ownership and frees it after
+//! writing it. Records of other keys that are written in the meantime are buffered until after its last
+//! slice.
 
 use std::collections::VecDeque;
 use std::ptr::NonNull;
@@ -20,8 +22,7 @@ use crate::evict::{AccessClock, Policy};
 use crate::rdb::write::{Content, ValueWriter, write_database, write_key};
 use crate::rdb::{Encoder, Piece};
 
-/// A structure that takes more bytes of memory than this is never written in one go while clients are served.
-/// A database as it was at the cut.
+/// The key counts of a database at the start of the snapshot.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counted {
     pub db: usize,
@@ -29,66 +30,72 @@ pub(super) struct Counted {
     pub volatile: u64,
 }
 
-/// How the use of keys is written.
+/// The state needed to write each key's idle time or access frequency.
 pub(super) struct Use {
     pub policy: Policy,
-    /// As it was at the cut.
+    /// A copy of the access clock from the start of the snapshot.
     pub clock: AccessClock,
 }
 
-/// Records in the order in which they are to be read.
+/// A contiguous sequence of RDB records.
 struct Section {
     encoder: Encoder,
     /// The database of the last record.
     db: Option<usize>,
 }
 
-/// A large value of which a part is out.
+/// A large value that is partially written.
 pub(super) struct Slicing {
-    /// The entry; before it is changed, moved or removed, it has to be finished or taken over.
+    /// The entry. Before it is modified, moved or removed, the snapshot must finish writing it or take
+    /// ownership of it.
     pub pointer: NonNull<u8>,
-    /// The key is gone, and the entry the image's own.
+    /// True if the key was removed and the snapshot owns the entry.
     pub owned: bool,
     writer: ValueWriter,
 }
 
-/// An image that is being written.
+/// A snapshot in progress.
 pub(super) struct Image {
-    /// The databases that had keys, in order.
+    /// The databases that had keys at the start, in ascending order.
     pub counts: Vec<Counted>,
     usage: Use,
-    /// What can be sent: these, then what is in `out`.
+    /// Output that is ready to send. It precedes the contents of `out`.
     ready: Vec<Piece>,
     ready_bytes: usize,
     out: Section,
-    /// What was written since the large value was begun that is half out.
+    /// Records of other keys, held back until the partially written large value is complete.
     aside: Section,
     pub slicing: Option<Slicing>,
-    /// Large values that come next, with the database as the image numbers it, here and below.
+    /// Keys of large values to write next. Here and below, databases have the numbers that they had at the
+    /// start of the snapshot.
     pub next: VecDeque<(usize, Box<[u8]>)>,
-    /// Large values whose keys are gone, and which are not out.
+    /// Large values whose keys were removed before they were written.
     pub orphans: VecDeque<(usize, EntryBox)>,
-    /// Bytes of those, and of one that is half out.
+    /// Memory used by `orphans`, plus the partially written value if the snapshot owns it.
     pub orphans_bytes: usize,
-    /// Tables of databases that were emptied, and the keys in them.
+    /// Tables of flushed databases. `doomed_keys` is their total number of keys.
     doomed: Vec<(usize, EntryTable)>,
     doomed_keys: usize,
-    /// Where the walk goes on: which of `counts`, and cursor in that database; past the last database when it is over.
+    /// Scan position: an index into `counts` and a cursor in that database. The index is past the end once
+    /// the scan is complete.
     pub position: (usize, u64),
-    /// Keys that are out.
+    /// Number of keys written so far.
     pub keys_out: u64,
-    /// A large value has come out since this was last looked at.
+    /// Set when a large value has been completed, so that blocked clients can be woken. Cleared when
+    /// reported.
     pub released: bool,
 }
 
 impl Store {
-    /// Whether a running image has the entry, or does not want it.
+    /// Whether the entry has the current epoch, meaning that it was already written to the snapshot or is not
+    /// part of it.
     #[inline]
     pub fn is_out(&self, entry: EntryRef<'_>) -> bool {
         entry.header().epoch() == self.epoch
     }
 
-    /// Write an entry that is about to be changed, if there is an image, and mark it as out.
+    /// Copy-on-write hook: writes an entry that is about to be modified to the snapshot, if there is one, and
+    /// gives it the current epoch.
     #[cold]
     #[inline(never)]
     pub fn release(&mut self, entry: &mut EntryMut<'_>, db: usize) {
@@ -98,7 +105,8 @@ impl Store {
         entry.set_epoch(self.epoch);
     }
 
-    /// Free a removed entry that is not out, when it is.
+    /// Frees a removed entry that has an old epoch. If a snapshot is in progress, the entry is written first,
+    /// possibly later.
     #[cold]
     #[inline(never)]
     pub fn part_with(&mut self, entry: EntryBox, db: usize) {
@@ -113,7 +121,7 @@ impl Store {
 }
 
 impl Section {
-    /// Let the next record be one of this database.
+    /// Writes a SELECTDB record unless `db` is already selected.
     fn select(&mut self, db: usize, counts: &[Counted]) {
         if self.db != Some(db) {
             let found = counts.binary_search_by_key(&db, |counted| counted.db);
@@ -123,7 +131,7 @@ impl Section {
         }
     }
 
-    /// Write an entry up to its value.
+    /// Writes everything that precedes an entry's value, and returns the writer for the value.
     fn begin(&mut self, db: usize, entry: EntryRef<'_>, counts: &[Counted], usage: &Use) -> ValueWriter {
         self.select(db, counts);
         write_key(entry, usage.policy, &usage.clock, &mut self.encoder)
@@ -137,7 +145,7 @@ impl Section {
 }
 
 impl Image {
-    /// An image of databases with so many keys, whose records follow what is in `encoder`.
+    /// Creates a snapshot of databases with the given key `counts`. Its records are appended to `encoder`.
     pub fn new(encoder: Encoder, counts: Vec<Counted>, usage: Use) -> Self {
         Self {
             counts,
@@ -158,22 +166,23 @@ impl Image {
         }
     }
 
-    /// Number of keys at the cut.
+    /// Returns the number of keys at the start of the snapshot.
     pub fn keys_total(&self) -> u64 {
         self.counts.iter().map(|counted| counted.keys).sum()
     }
 
-    /// Bytes that were written and are to be sent.
+    /// Returns the number of bytes that are encoded but not yet taken.
     pub fn pending_bytes(&self) -> usize {
         self.ready_bytes + self.out.encoder.bytes_pending() + self.aside.encoder.bytes_pending()
     }
 
-    /// What writes behind all that was written, when no large value is half out.
+    /// Returns the encoder for appending to the output. Use it only while no large value is partially
+    /// written.
     pub fn encoder(&mut self) -> &mut Encoder {
         &mut self.out.encoder
     }
 
-    /// All that can be sent.
+    /// Takes all output that is ready to send.
     pub fn take_output(&mut self) -> Vec<Piece> {
         self.ready_bytes = 0;
         let mut pieces = std::mem::take(&mut self.ready);
@@ -181,7 +190,7 @@ impl Image {
         pieces
     }
 
-    /// Write an entry whole, now.
+    /// Writes a complete entry immediately.
     pub fn write(&mut self, db: usize, entry: EntryRef<'_>) {
         if self.is_sliced(entry) {
             self.slice(usize::MAX);
@@ -192,7 +201,8 @@ impl Image {
         self.keys_out += 1;
     }
 
-    /// Write a removed entry, or keep it to do so later; the entry if it is to be freed now.
+    /// Writes a removed entry now, or takes ownership of it to write later. Returns the entry if the caller
+    /// should free it.
     pub fn take_over(&mut self, db: usize, entry: EntryBox) -> Option<EntryBox> {
         if let Some(slicing) = &mut self.slicing
             && slicing.pointer == entry.get().pointer()
@@ -211,18 +221,18 @@ impl Image {
         Some(entry)
     }
 
-    /// Take over a table of a database that was emptied.
+    /// Takes ownership of a table from a flushed database.
     pub fn take_over_table(&mut self, db: usize, table: EntryTable) {
         self.doomed_keys += table.len();
         self.doomed.push((db, table));
     }
 
-    /// Number of keys of databases that were emptied, which are not out or not freed.
+    /// Returns the number of keys from flushed databases that still have to be written or freed.
     pub fn doomed_keys(&self) -> usize {
         self.doomed_keys
     }
 
-    /// Take the next entry out of the tables that were taken over.
+    /// Removes and returns the next entry from the tables of flushed databases.
     pub fn pop_doomed(&mut self, store: &mut Store) -> Option<(usize, EntryBox)> {
         loop {
             let (db, table) = self.doomed.last_mut()?;
@@ -234,7 +244,7 @@ impl Image {
         }
     }
 
-    /// Give up the tables that were taken over.
+    /// Transfers the tables of flushed databases to the caller.
     pub fn release_tables(&mut self) -> impl Iterator<Item = EntryTable> {
         self.doomed_keys = 0;
         self.doomed.drain(..).map(|(_, table)| table)
@@ -244,24 +254,26 @@ impl Image {
         self.slicing.as_ref().is_some_and(|slicing| slicing.pointer == entry.pointer())
     }
 
-    /// Begin to write a large value; no other is half out.
+    /// Starts writing a large value. No other value may be partially written.
     ///
     /// # Safety
-    /// The entry is alive, and until it is out it is not changed, moved or removed without announcing that to the image
-    /// first.
+    /// `pointer` must point to a live entry. Until the value is fully written, the entry must not be
+    /// modified, moved or removed without notifying the snapshot first.
     pub unsafe fn begin(&mut self, db: usize, pointer: NonNull<u8>, owned: bool) {
         debug_assert!(self.slicing.is_none());
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller guarantees that `pointer` is a live entry. The reference is used only in this
+        // function, which does not modify the entry.
         let entry = unsafe { EntryRef::from_pointer(pointer) };
         let writer = self.out.begin(db, entry, &self.counts, &self.usage);
         self.slicing = Some(Slicing { pointer, owned, writer });
     }
 
-    /// Write about `budget_bytes` of the large value that was begun. When it is out, its entry is the caller's to mark,
-    /// or to free if it is the image's own.
+    /// Writes about `budget_bytes` of the current large value, and returns its state once it is complete. The
+    /// caller must then update the entry's epoch, or free the entry if the snapshot owns it.
     pub fn slice(&mut self, budget_bytes: usize) -> Option<Slicing> {
         let slicing = self.slicing.as_mut()?;
-        // SAFETY: the caller of `begin` has promised that the entry is alive and as it was.
+        // SAFETY: the contract of `begin` keeps the entry live and unmodified for as long as `slicing` is
+        // set.
         let entry = unsafe { EntryRef::from_pointer(slicing.pointer) };
         if !slicing.writer.step(Content::of(entry), &mut self.out.encoder, budget_bytes) {
             return None;

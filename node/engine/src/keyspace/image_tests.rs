@@ -1,4 +1,5 @@
-//! The image against a naive copy: whatever is done while it is written, it holds the keyspace as it was at the cut.
+//! Randomized tests that compare a snapshot with a naive copy. Whatever happens while it is written, a
+//! snapshot must contain the keyspace as of its start.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +13,14 @@ use crate::rdb::{Encoder, Finisher, Format, Piece};
 use crate::server::Pace;
 use crate::testing::Node;
 
-/// Database, key, and the bytes of their record.
+/// Maps a database and key to the bytes of its RDB record.
 type Records = BTreeMap<(usize, Vec<u8>), Vec<u8>>;
 
 const DATABASES: u64 = 3;
 const KEYS: &[&str] = &["a", "b", "c", "d", "{t}1", "{t}2", "{t}3", "{t}4", "{t}5", "long", "x", "y"];
 
-/// Commands, in which K and J are keys, V a short value, L a long one, N a small number, and D a database.
+/// Command templates. K and J are keys, V is a short value, L a long value, N a small number and D a
+/// database.
 const COMMANDS: &[&str] = &[
     "SET K V",
     "SET K N",
@@ -85,7 +87,7 @@ const COMMANDS: &[&str] = &[
 struct Trial {
     node: Node,
     rng: Rng,
-    /// What the running image must hold.
+    /// The records that the snapshot in progress must contain.
     expected: Option<Records>,
     bytes: Vec<u8>,
 }
@@ -112,7 +114,7 @@ impl Trial {
         KEYS[self.below(KEYS.len() as u64) as usize]
     }
 
-    /// Values that are written in slices.
+    /// Creates collections that are large enough to be written in slices.
     fn make_large(&mut self) {
         let member = |index: usize| format!("{index}{}", "m".repeat(1_200));
         for command in ["RPUSH", "SADD", "ZADD", "HSET", "XADD"] {
@@ -153,7 +155,7 @@ impl Trial {
         words.collect::<Vec<_>>().join(" ")
     }
 
-    /// Run a random command as a client that may have to wait.
+    /// Runs a random command, retrying while the snapshot blocks it.
     fn command(&mut self) {
         let template = COMMANDS[self.below(COMMANDS.len() as u64) as usize];
         let words = self.filled(template);
@@ -184,7 +186,7 @@ impl Trial {
         &mut self.node.core.keyspace
     }
 
-    /// Something that happens by itself, or a change by who does not wait.
+    /// Triggers a random background event, or a direct keyspace change that does not wait for the snapshot.
     fn event(&mut self) {
         let db = self.below(DATABASES) as usize;
         let (name, other) = (self.key(), self.key());
@@ -236,7 +238,7 @@ impl Trial {
         self.keyspace().begin_image(encoder, Policy::NoEviction);
     }
 
-    /// Go on with the image, if there is one.
+    /// Advances the snapshot, if there is one.
     fn step(&mut self) {
         let budget_bytes = 1 << self.below(18);
         let progress = self.keyspace().image_step(budget_bytes as usize);
@@ -254,7 +256,7 @@ impl Trial {
         }
     }
 
-    /// An image from its beginning to its end, or until it is given up.
+    /// Runs one snapshot with concurrent changes until it completes or is aborted.
     fn image(&mut self, may_abort: bool) {
         self.begin();
         let changes = 1 + self.below(40);
@@ -272,7 +274,7 @@ impl Trial {
         }
     }
 
-    /// Nothing was lost on the way.
+    /// Flushes all databases and checks that no memory was leaked.
     fn end(mut self) {
         let count = self.keyspace().database_count();
         for db in 0..count {
@@ -288,7 +290,7 @@ fn append(pieces: &[Piece], bytes: &mut Vec<u8>) {
     pieces.iter().for_each(|piece| finisher.finish(piece, bytes).expect("memory takes everything"));
 }
 
-/// All records, each made at once.
+/// Serializes the whole keyspace synchronously, as the reference.
 fn copy(keyspace: &Keyspace) -> Records {
     let mut records = Records::new();
     for db in 0..keyspace.database_count() {
@@ -304,7 +306,7 @@ fn copy(keyspace: &Keyspace) -> Records {
     records
 }
 
-/// See that `bytes` are these records, each once, in any order.
+/// Asserts that `bytes` contains each expected record exactly once, in any order.
 fn compare(bytes: &[u8], mut expected: Records) {
     let mut rest = bytes.strip_prefix(b"HEADER").expect("what was there first");
     let mut db = usize::MAX;
@@ -334,7 +336,7 @@ fn compare(bytes: &[u8], mut expected: Records) {
     assert!(expected.is_empty(), "not in the image: {:?}", expected.keys().collect::<Vec<_>>());
 }
 
-/// As many as are always run; `PROPTEST_CASES` says another number.
+/// Default number of random schedules. `PROPTEST_CASES` overrides it.
 const SCHEDULES: u64 = 40;
 
 #[test]

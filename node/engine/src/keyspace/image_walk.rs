@@ -1,4 +1,4 @@
-//! The walk that writes an image out, slice by slice.
+//! The incremental keyspace scan that writes a snapshot.
 
 use super::database::Database;
 use super::entry::EntryRef;
@@ -12,28 +12,28 @@ use crate::evict::Policy;
 use crate::rdb::write::write_eof;
 use crate::rdb::{Encoder, Piece};
 
-/// Entries looked at in a row: together their cache misses take as long as one.
+/// Entries per batch. They are prefetched together, so that their cache misses overlap.
 const BATCH_ENTRIES: usize = 16;
-/// What looking at an entry costs a step's budget in bytes, beside what it writes.
+/// Budget charged for visiting an entry, in addition to the bytes that it writes.
 const ENTRY_COST_BYTES: usize = 32;
 
-/// How far an image is.
+/// The result of one snapshot step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ImageProgress {
-    /// Every key of the cut is out.
+    /// All keys in the snapshot have been written.
     pub complete: bool,
-    /// A large value has come out since the last step; commands may wait for it.
+    /// A large value was completed since the last step, which may unblock commands.
     pub released: bool,
 }
 
 impl Keyspace {
-    /// Let the image be of this moment; its records follow what is in `encoder`, with their use if `policy` goes by it.
-    /// There must be no other image.
+    /// Starts a snapshot of the current state. Its records are appended to `encoder`, with idle times or
+    /// frequencies if `policy` uses them. No other snapshot may be in progress.
     pub fn begin_image(&mut self, encoder: Encoder, policy: Policy) {
         debug_assert!(self.store.image.is_none());
-        // An epoch may come back once nothing of it is left, which a complete image ensures. So this is for the case
-        // that all were used up by images that were given up, one after the other: at some tens of nanoseconds an
-        // entry, once in thirty failures, it is not worth slicing.
+        // An epoch can be reused only when no entry has it, which a completed snapshot guarantees. If
+        // consecutive aborted snapshots have used up all epochs, reset every entry. This takes tens of
+        // nanoseconds per entry once per 30 failures, so it is not worth doing incrementally.
         if self.store.epochs_used == EPOCH_COUNT - 1 {
             self.mark_all();
         }
@@ -52,39 +52,40 @@ impl Keyspace {
         self.store.image = Some(Box::new(Image::new(encoder, counts, usage)));
     }
 
-    /// Whether an image is being written.
+    /// Whether a snapshot is in progress.
     #[inline]
     pub fn has_image(&self) -> bool {
         self.store.image.is_some()
     }
 
-    /// How many keys of the image are out, and how many there are.
+    /// Returns the number of keys written so far and the total number in the snapshot.
     pub fn image_keys(&self) -> Option<(u64, u64)> {
         self.store.image.as_ref().map(|image| (image.keys_out, image.keys_total()))
     }
 
-    /// Bytes of the image that were written and not taken yet, removed values that it keeps not included.
+    /// Returns the size of the snapshot output that has not been taken yet. Removed values that the snapshot
+    /// retains are not included.
     pub fn image_pending_bytes(&self) -> usize {
         self.store.image.as_ref().map_or(0, |image| image.pending_bytes())
     }
 
-    /// About how many bytes are in use only because the image has not got to them: no key holds them, and they are freed
-    /// without anybody's doing.
+    /// Estimates the memory held only by the snapshot in progress. No key refers to it, and it is freed as
+    /// the snapshot advances.
     pub fn image_only_bytes(&self) -> u64 {
         let Some(image) = &self.store.image else { return 0 };
-        // What a key takes on average is known; what those take is not.
+        // The sizes of the flushed keys are unknown, so use the average key size.
         let doomed = image.doomed_keys() as u64;
         let doomed_bytes = doomed * (self.slab_bytes() / (self.total_len() + doomed).max(1));
         (image.pending_bytes() + image.orphans_bytes) as u64 + doomed_bytes
     }
 
-    /// What of the image can be sent.
+    /// Takes the snapshot output that is ready to send.
     pub fn take_image_output(&mut self) -> Vec<Piece> {
         self.store.image.as_mut().map_or_else(Vec::new, |image| image.take_output())
     }
 
-    /// Whether a command that changes this key has to wait, since it holds a large value that is not out. The value
-    /// comes next then.
+    /// Whether a command that modifies `key` must block because the key holds a large value that is not yet
+    /// in the snapshot. If so, the value is moved to the front of the queue.
     pub fn conflicts_with_image(&mut self, db: usize, key: &HashedKey<'_>) -> bool {
         let database = &self.databases[db];
         let (Some(image), Some(entry)) = (&mut self.store.image, database.find(key)) else { return false };
@@ -100,20 +101,21 @@ impl Keyspace {
         true
     }
 
-    /// Write a large value to the image at once, if it is not out: a script that is to change it can't wait.
+    /// Writes a pending large value to the snapshot synchronously, because a script that modifies it cannot
+    /// block.
     #[cold]
     pub fn write_out(&mut self, db: usize, key: &HashedKey<'_>) {
         const STEP_BYTES: usize = 1 << 20;
         while self.conflicts_with_image(db, key) {
             let released = self.image_step(STEP_BYTES).released;
-            // Clients that wait for that hear of it with the next regular step.
+            // Blocked clients are woken by the next regular step.
             if let Some(image) = &mut self.store.image {
                 image.released |= released;
             }
         }
     }
 
-    /// Write about `budget_bytes` more of the image.
+    /// Writes about `budget_bytes` more of the snapshot.
     pub fn image_step(&mut self, budget_bytes: usize) -> ImageProgress {
         let Some(mut image) = self.store.image.take() else { return ImageProgress::default() };
         let end = image.pending_bytes() + budget_bytes;
@@ -126,7 +128,8 @@ impl Keyspace {
             if image.slicing.is_some() {
                 self.image_slice(&mut image, end - used);
             } else if let Some((db, entry)) = image.orphans.pop_front() {
-                // SAFETY: it is the image's alone.
+                // SAFETY: an orphan is a live entry that was removed from its table. The snapshot owns it, so
+                // nothing else can modify, move or free it.
                 unsafe { image.begin(db, entry.into_pointer(), true) };
             } else if let Some((db, key)) = image.next.pop_front() {
                 self.image_begin(&mut image, db, &key);
@@ -144,7 +147,7 @@ impl Keyspace {
         ImageProgress { complete, released }
     }
 
-    /// End an image that is complete; what is left of its output.
+    /// Finishes a complete snapshot and returns its remaining output.
     pub fn finish_image(&mut self) -> Vec<Piece> {
         self.store.epochs_used = 1;
         if let Some(image) = &mut self.store.image {
@@ -153,7 +156,7 @@ impl Keyspace {
         self.end_image()
     }
 
-    /// Give an image up.
+    /// Aborts the snapshot in progress, if there is one.
     pub fn abort_image(&mut self) {
         self.end_image();
     }
@@ -162,7 +165,8 @@ impl Keyspace {
         let Some(mut image) = self.store.image.take() else { return Vec::new() };
         let sliced = image.slicing.take().filter(|slicing| slicing.owned);
         if let Some(Slicing { pointer, .. }) = sliced {
-            // SAFETY: the entry is the image's alone.
+            // SAFETY: `owned` is set, so the entry is live and no table refers to it. `slicing` held the only
+            // pointer and has been taken.
             unsafe { EntryBox::from_pointer(pointer) }.free(&mut self.store);
         }
         for (_, entry) in image.orphans.drain(..) {
@@ -172,31 +176,35 @@ impl Keyspace {
         image.take_output()
     }
 
-    /// Go on with the large value that is half out.
+    /// Writes the next slice of the partially written large value.
     fn image_slice(&mut self, image: &mut Image, budget_bytes: usize) {
         let Some(Slicing { pointer, owned, .. }) = image.slice(budget_bytes) else { return };
         if owned {
-            // SAFETY: the entry is the image's alone.
+            // SAFETY: `owned` is set, so the entry is live and no table refers to it. The snapshot has just
+            // given up the only pointer.
             let entry = unsafe { EntryBox::from_pointer(pointer) };
             image.orphans_bytes -= entry.get().object_bytes();
             entry.free(&mut self.store);
         } else {
-            // SAFETY: an entry of a table that is borrowed mutably, as the whole keyspace is.
+            // SAFETY: the entry is still live in its table, because removing it would have set `owned`.
+            // `&mut self` borrows the whole keyspace, so no other reference to it exists.
             unsafe { EntryMut::from_pointer(pointer) }.set_epoch(self.store.epoch);
         }
     }
 
-    /// Begin with a large value, if it is still there and not out.
+    /// Starts writing a large value, if its key still exists and has not been written yet.
     fn image_begin(&mut self, image: &mut Image, db: usize, key: &[u8]) {
         let key = self.hasher.hash_key(key);
         let entry = self.image_database(db).and_then(|database| database.find(&key));
         if let Some(entry) = entry.filter(|entry| !self.store.is_out(*entry)) {
-            // SAFETY: every change of an entry of a table, and every removal, asks the store first whether it is out.
+            // SAFETY: the entry is live and has an old epoch, so every modification or removal first calls
+            // the store's snapshot hooks. Defragmentation is paused during a snapshot, so the entry does not
+            // move.
             unsafe { image.begin(db, entry.pointer(), false) };
         }
     }
 
-    /// Write an entry of a database that was emptied, and free it; false if there is none.
+    /// Writes and frees one entry of a flushed database. Returns false if there is none.
     fn image_doomed(&mut self, image: &mut Image) -> bool {
         let Some((db, entry)) = image.pop_doomed(&mut self.store) else { return false };
         self.stats.freed_lazily += 1;
@@ -207,7 +215,8 @@ impl Keyspace {
         true
     }
 
-    /// Write the next few entries; how many there were.
+    /// Writes the next batch of entries and queues the objects among them. Returns the number of entries
+    /// visited.
     fn image_batch(&mut self, image: &mut Image) -> usize {
         let (at, cursor) = image.position;
         let db = image.counts[at].db;
@@ -229,25 +238,27 @@ impl Keyspace {
                 continue;
             }
             image.write(db, entry);
-            // SAFETY: nothing but `entry` refers to it, which is not used after this.
+            // SAFETY: the entry is live, and `&mut self` borrows the whole keyspace. `entry` is the only
+            // reference to it and is not used afterwards.
             unsafe { EntryMut::from_pointer(entry.pointer()) }.set_epoch(self.store.epoch);
         }
         count
     }
 
-    /// The database that the image has under this number.
+    /// Returns the database that had the number `db` when the snapshot started.
     fn image_database(&self, db: usize) -> Option<&Database> {
-        // SWAPDB is rare.
+        // SWAPDB is rare, so try the same number first.
         let direct = Some(&self.databases[db]).filter(|database| database.image_db == db);
         direct.or_else(|| self.databases.iter().find(|database| database.image_db == db))
     }
 
-    /// Let no image have anything to do with any entry.
+    /// Gives every entry the current epoch, so that all other epochs can be reused.
     fn mark_all(&mut self) {
         let epoch = self.store.epoch;
         for database in self.databases.iter() {
             database.visit_all(&mut |entry| {
-                // SAFETY: nothing but `entry` refers to it.
+                // SAFETY: the entry is live, and `&mut self` borrows the whole keyspace. `entry` is the only
+                // reference to it and is not used afterwards.
                 unsafe { EntryMut::from_pointer(entry.pointer()) }.set_epoch(epoch);
             });
         }

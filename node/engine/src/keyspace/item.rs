@@ -1,57 +1,58 @@
-//! What memcached's protocol keeps beside a value, and the numbers by which its clients know values.
+//! Memcached item metadata, and the generator of CAS tokens.
 
 use bitflags::bitflags;
 
-/// A CAS token is a clock tick followed by this many bits. Their upper half identifies the process, and the lower half counts.
+/// A CAS token is a clock tick followed by this many bits. The upper half of these bits identifies the
+/// process, and the lower half is a counter.
 const TICK_SHIFT: u32 = 20;
 const COUNT_MASK: u64 = (1 << 10) - 1;
 const OWN_MASK: u64 = ((1 << TICK_SHIFT) - 1) & !COUNT_MASK;
 /// Tokens below this limit are exact in a double, which is how some clients store them.
 const NARROW_END: u64 = 1 << 53;
 
-/// The auxiliary field of dumps that has it, and what begins the argument of the ECHO that replicates it: other servers pass over
-/// the one and do nothing with the other.
+/// Name of the RDB auxiliary field that stores item metadata, and prefix of the ECHO argument that replicates
+/// it. Other servers skip the field and treat the ECHO as a no-op.
 pub const ITEM_FIELD: &str = "pycluster-item";
 
-/// What memcached's protocol keeps beside a value. A value that has only what is usual here takes no room for it.
+/// Memcached metadata stored with a value. An entry with default metadata uses no space for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 pub struct Item {
-    /// The number of the value (`cas`); 0 while nobody has asked for it. It goes with the value.
+    /// The CAS token, or 0 until a client requests one. It is discarded when the value changes.
     pub cas: u64,
-    /// The client's own flags.
+    /// Opaque flags set by the client.
     pub flags: u32,
     pub state: ItemState,
 }
 
 bitflags! {
-    /// How far clients are to go on using a value.
+    /// The staleness and lease state of an item, and the origin of its CAS token.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     #[repr(transparent)]
     pub struct ItemState: u32 {
-        /// It was declared to be out of date.
+        /// The item was marked as stale.
         const STALE = 1 << 0;
-        /// A client was told to make the next one.
+        /// A client was granted the lease to recompute the value.
         const LEASED = 1 << 1;
-        /// A client has chosen the number, and keeps it apart from others.
+        /// The client supplied the CAS token and is responsible for its uniqueness.
         const CHOSEN = 1 << 2;
     }
 }
 
 impl Item {
-    /// A value's client flags, and nothing else.
+    /// Creates metadata with only the client flags set.
     #[inline]
     pub fn with_flags(flags: u32) -> Self {
         Self { flags, ..Self::default() }
     }
 
-    /// Whether there is nothing to keep.
+    /// Whether all fields have their default values, so that nothing needs to be stored.
     #[inline]
     pub fn is_usual(self) -> bool {
         self == Self::default()
     }
 
-    /// Write it as dumps and the stream of changes have it: number, flags and state.
+    /// Appends the text form used in RDB files and the replication stream: CAS token, flags and state.
     pub fn write_text(self, out: &mut Vec<u8>) {
         let mut digits = itoa::Buffer::new();
         out.extend_from_slice(digits.format(self.cas).as_bytes());
@@ -61,7 +62,7 @@ impl Item {
         }
     }
 
-    /// Read what [`Self::write_text`] has written; the rest, behind a blank, if there is one.
+    /// Parses the output of [`Self::write_text`]. Also returns any text after the next space.
     pub fn read_text(text: &[u8]) -> Option<(Self, &[u8])> {
         let mut words = text.splitn(4, |byte| *byte == b' ');
         let mut number = || std::str::from_utf8(words.next()?).ok()?.parse::<u64>().ok();
@@ -70,7 +71,7 @@ impl Item {
         Some((Self { cas, flags: u32::try_from(flags).ok()?, state }, words.next().unwrap_or_default()))
     }
 
-    /// What replicates it, for this key.
+    /// Encodes the replication record that sets this metadata on `key`.
     pub fn record(self, key: &[u8]) -> Vec<u8> {
         let mut record = ITEM_FIELD.as_bytes().to_vec();
         record.push(b' ');
@@ -80,63 +81,65 @@ impl Item {
         record
     }
 
-    /// Read what [`Self::record`] has made, with its key.
+    /// Parses the output of [`Self::record`] into the metadata and its key.
     pub fn read_record(record: &[u8]) -> Option<(Self, &[u8])> {
         Self::read_text(record.strip_prefix(ITEM_FIELD.as_bytes())?.strip_prefix(b" ")?)
     }
 
-    /// The same with a number that the server gives the value, or 0.
+    /// Returns a copy with a server-assigned CAS token, or with none if `cas` is 0.
     pub fn with_number(self, cas: u64) -> Self {
         Self { cas, state: self.state - ItemState::CHOSEN, ..self }
     }
 
-    /// The same with a number that a client gives the value.
+    /// Returns a copy with a client-supplied CAS token.
     pub fn with_chosen_number(self, cas: u64) -> Self {
         Self { cas, state: self.state | ItemState::CHOSEN, ..self }
     }
 
-    /// The same for a value that goes to another key or server, where nobody knows it by its number.
+    /// Returns a copy without a CAS token, for a value that moves to another key or server.
     #[inline]
     pub fn unnumbered(self) -> Self {
         self.with_number(0)
     }
 
-    /// The same beside another value.
+    /// Returns the metadata for a modified value: only the client flags are kept.
     #[inline]
     pub fn of_next_value(self) -> Self {
         Self::with_flags(self.flags)
     }
 }
 
-/// Assigns CAS tokens, none of them twice.
+/// Generates unique CAS tokens.
 ///
-/// Each process owns a random part of every clock tick. A new primary therefore does not repeat tokens that were never replicated
-/// to it, even if its clock is behind. A process that exhausts its part continues in the next tick.
+/// Each process owns a random range within every clock tick. A new primary therefore does not repeat tokens
+/// that were never replicated to it, even if its clock is behind. A process that exhausts its range continues
+/// in the next tick.
 ///
-/// Ticks are seconds, which keeps tokens below 2^53 (narrow). Earlier releases used milliseconds (wide); their tokens stay valid
-/// and cannot collide with narrow ones. Wide tokens are assigned only if all narrow ones are void or used up.
+/// Ticks are seconds, which keeps tokens below 2^53 (narrow). Earlier releases used milliseconds (wide);
+/// their tokens stay valid and cannot collide with narrow ones. Wide tokens are assigned only if all narrow
+/// ones are invalidated or used up.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CasClock {
     /// The highest known token.
     last: u64,
     /// The highest known token below 2^53.
     last_narrow: u64,
-    /// This process's part of each tick.
+    /// The bits that identify this process within each tick.
     own: u64,
-    /// Up to here, numbers count no more.
+    /// Tokens up to and including this value are invalid.
     void_to: u64,
 }
 
 impl CasClock {
-    /// A token that the server gives to no value.
+    /// A token that the server never assigns.
     pub const NEVER_ASSIGNED: u64 = NARROW_END - 1;
 
-    /// A clock; `seed` should be random.
+    /// Creates a generator. `seed` should be random.
     pub fn new(seed: u64) -> Self {
         Self { own: seed & OWN_MASK, ..Self::default() }
     }
 
-    /// The next number.
+    /// Returns a new CAS token.
     pub fn next(&mut self, now_ms: i64) -> u64 {
         let now_ms = now_ms.max(0) as u64;
         let mut token = self.first_after(self.last_narrow, now_ms / 1_000);
@@ -147,7 +150,7 @@ impl CasClock {
         token
     }
 
-    /// This process's lowest token that is above `last` and not before `tick`.
+    /// Returns this process's lowest token that is above `last` and not before `tick`.
     fn first_after(&self, last: u64, tick: u64) -> u64 {
         let first_in = |tick: u64| tick << TICK_SHIFT | self.own;
         let next = last + 1;
@@ -164,30 +167,30 @@ impl CasClock {
         }
     }
 
-    /// Take note of a number that another process has given.
+    /// Advances the generator past a token that another process assigned.
     pub fn note(&mut self, item: Item) {
         if !item.state.contains(ItemState::CHOSEN) {
             self.record(item.cas);
         }
     }
 
-    /// Have none of the numbers count that were given until now: values may come back that others had replaced.
+    /// Invalidates all tokens assigned so far. Needed when an operation can bring back replaced values.
     pub fn void_all(&mut self) {
         self.void_to = self.last;
     }
 
-    /// Up to here, numbers count no more; 0: all count.
+    /// Returns the highest invalidated token, or 0 if all tokens are valid.
     pub fn void_to(&self) -> u64 {
         self.void_to
     }
 
-    /// Have numbers up to this one count no more, as another process has it.
+    /// Invalidates all tokens up to `number`, as another process has done.
     pub fn take_void(&mut self, number: u64) {
         self.void_to = self.void_to.max(number);
         self.record(number);
     }
 
-    /// What is kept beside a value, without a number that counts no more.
+    /// Returns `item` with its CAS token cleared if the token has been invalidated.
     #[inline]
     pub fn counting(&self, item: Item) -> Item {
         let is_void = item.cas <= self.void_to && !item.state.contains(ItemState::CHOSEN);
@@ -206,7 +209,7 @@ mod tests {
         let times = [now_ms, now_ms, now_ms - 5_000, now_ms + 1];
         let given = times.map(|now_ms| first.next(now_ms));
         assert!(given.is_sorted_by(|one, next| one < next), "{given:?}");
-        // What it has not heard of it does not give either.
+        // The second node must also avoid tokens that were never replicated to it.
         second.note(Item::default().with_number(given[1]));
         let others: Vec<u64> = (0..5_000).map(|_| second.next(now_ms - 1_000)).collect();
         assert!(others.is_sorted_by(|one, next| one < next) && others[0] > given[1]);
@@ -223,7 +226,7 @@ mod tests {
         let narrow = Item::default().with_number(clock.next(now_ms));
         assert!((0..100_000).all(|_| clock.next(now_ms) < NARROW_END));
         assert_eq!([wide, narrow].map(|item| clock.counting(item)), [wide, narrow]);
-        // Voiding a wide token voids every narrow one.
+        // Invalidating a wide token invalidates every narrow one.
         clock.void_all();
         let after = Item::default().with_number(clock.next(now_ms));
         assert_eq!([wide, narrow, after].map(|item| clock.counting(item).cas), [0, 0, after.cas]);

@@ -1,4 +1,4 @@
-//! The view of a database that commands use: expired keys are not there, and accesses leave their mark.
+//! The view of a database that commands use. It hides expired keys and records accesses.
 
 use super::database::Database;
 use super::database_mut::DatabaseMut;
@@ -12,99 +12,99 @@ use crate::clock::Rng;
 use crate::collections::{Object, ObjectMut};
 use crate::slot::SlotIndex;
 
-/// How many expired keys a search for a random one meets before it gives up.
+/// Maximum number of expired keys that `random` draws before it gives up.
 const RANDOM_ATTEMPTS_MAX: usize = 100;
 
-/// The selected database as a command sees it at one moment.
+/// The selected database as a command sees it at a fixed time.
 ///
-/// Methods that change a key see an expired one as missing, as those that read do.
+/// Both read and write methods treat an expired key as missing.
 pub struct Keys<'a> {
     pub keyspace: &'a mut Keyspace,
     pub db: usize,
     pub now_ms: i64,
-    /// Whether reading marks keys as used; CLIENT NO-TOUCH says not to.
+    /// Whether lookups update access bits. CLIENT NO-TOUCH turns this off.
     pub touch: bool,
 }
 
-/// What a look-up does besides looking.
+/// The kind of lookup, which determines its side effects.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Read,
-    /// The same for a client of memcached's protocol.
+    /// A read by a memcached client, which also marks the value as fetched.
     Fetch,
     Write,
     Peek,
 }
 
 impl<'a> Keys<'a> {
-    /// The database `db` as it is at `now_ms`; `db` is below the number of databases.
+    /// Creates a view of database `db` at time `now_ms`. `db` must be a valid database number.
     #[inline]
     pub fn new(keyspace: &'a mut Keyspace, db: usize, now_ms: i64, touch: bool) -> Self {
         Self { keyspace, db, now_ms, touch }
     }
 
-    /// A key with its slot and its hash.
+    /// Computes the slot and hash of a key.
     #[inline]
     pub fn key<'k>(&self, bytes: &'k [u8]) -> HashedKey<'k> {
         self.keyspace.hash_key(bytes)
     }
 
-    /// A key whose slot is known already.
+    /// Computes the hash of a key whose slot is already known.
     #[inline]
     pub fn key_in_slot<'k>(&self, bytes: &'k [u8], slot: SlotIndex) -> HashedKey<'k> {
         self.keyspace.hasher().hash_key_in_slot(bytes, slot)
     }
 
-    /// The database as it lies there, expired keys included.
+    /// Returns the underlying database, which includes expired keys.
     #[inline]
     pub fn database(&self) -> &Database {
         self.keyspace.database(self.db)
     }
 
-    /// The database as it lies there, to be changed.
+    /// Returns the underlying database for modification.
     #[inline]
     pub fn database_mut(&mut self) -> DatabaseMut<'_> {
         self.keyspace.database_mut(self.db)
     }
 
-    /// The same moment in another database, which is below the number of databases.
+    /// Returns a view of database `db` at the same time. `db` must be a valid database number.
     pub fn in_database(&mut self, db: usize) -> Keys<'_> {
         Keys { keyspace: self.keyspace, db, now_ms: self.now_ms, touch: self.touch }
     }
 
-    /// Look a key up to use its value: counts as a hit or a miss, and as an access.
+    /// Looks up a key for reading. Counts a hit or miss and records an access.
     #[inline]
     pub fn read(&mut self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
         self.look_up(key, Purpose::Read)
     }
 
-    /// The same for a client of memcached's protocol, which is told whether a value was got before.
+    /// Like `read`, but also marks the value as fetched, which memcached clients can query.
     #[inline]
     pub fn fetch(&mut self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
         self.look_up(key, Purpose::Fetch)
     }
 
-    /// Look a key up that the command may change: counts as an access, but as no hit or miss.
+    /// Looks up a key that the command may modify. Records an access but does not count a hit or miss.
     #[inline]
     pub fn read_for_write(&mut self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
         self.look_up(key, Purpose::Write)
     }
 
-    /// Look a key up and leave no trace, except that it is removed if its time is over.
+    /// Looks up a key without updating stats or access bits. An expired key is still removed.
     #[inline]
     pub fn peek(&mut self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
         self.look_up(key, Purpose::Peek)
     }
 
-    /// Look a key up and leave no trace at all: not even one whose time is over is removed.
+    /// Looks up a key with no side effects. An expired key is treated as missing but not removed.
     pub fn glance(&self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
         self.keyspace.glance(self.db, key, self.now_ms)
     }
 
-    /// Look a collection of a type up to use its members: counts as a hit or a miss, and as an access.
+    /// Looks up a collection for reading. Counts a hit or miss and records an access.
     ///
     /// # Errors
-    /// The key holds something else.
+    /// [`WrongType`] if the key holds a value of another type.
     #[inline]
     pub fn collection(
         &mut self,
@@ -114,10 +114,10 @@ impl<'a> Keys<'a> {
         collection_of(self.read(key), value_type)
     }
 
-    /// Look a collection of a type up that the command may change: counts as an access, but as no hit or miss.
+    /// Looks up a collection that the command may modify. Records an access but does not count a hit or miss.
     ///
     /// # Errors
-    /// The key holds something else.
+    /// [`WrongType`] if the key holds a value of another type.
     #[inline]
     pub fn collection_for_write(
         &mut self,
@@ -127,7 +127,7 @@ impl<'a> Keys<'a> {
         collection_of(self.read_for_write(key), value_type)
     }
 
-    /// The time by which keys and fields of hashes are over: never, when they stay until they are removed.
+    /// Returns the time against which key and field expiry is checked, or `i64::MIN` if expiry is ignored.
     #[inline]
     pub fn field_now_ms(&self) -> i64 {
         match self.keyspace.expiry_mode {
@@ -136,32 +136,32 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// Whether this node decides, by its clock, what is over. It does not where it does again what another one has
-    /// done, or itself before: that is taken as it comes.
+    /// Whether this node expires keys by its own clock. It does not on a replica or while replaying commands,
+    /// which are applied as they are.
     #[inline]
     pub fn go_by_clock(&self) -> bool {
         self.keyspace.expiry_mode == ExpiryMode::Remove
     }
 
-    /// Whether this is done again: by a primary's word, from a file, or for keys on their way here.
+    /// Whether the command is replayed from the primary's stream, a file or a slot import.
     #[inline]
     pub fn are_done_again(&self) -> bool {
         self.keyspace.expiry_mode == ExpiryMode::Ignore
     }
 
-    /// Whether a key or a field that is given this deadline is not to be there.
+    /// Whether setting this expiry time should delete the key or field immediately.
     #[inline]
     pub fn is_over(&self, deadline_ms: i64) -> bool {
         deadline_ms <= self.now_ms && self.go_by_clock()
     }
 
-    /// Whether there is such a key; leaves no trace.
+    /// Whether the key exists. Does not update stats or access bits.
     #[inline]
     pub fn exists(&mut self, key: &HashedKey<'_>) -> bool {
         self.peek(key).is_some()
     }
 
-    /// Mark a key as used now, whatever `touch` says; false if there is no such key.
+    /// Records an access even under CLIENT NO-TOUCH. Returns false if the key does not exist.
     pub fn touch(&mut self, key: &HashedKey<'_>) -> bool {
         let touch = std::mem::replace(&mut self.touch, true);
         let found = self.look_up(key, Purpose::Write).is_some();
@@ -189,8 +189,8 @@ impl<'a> Keys<'a> {
             return None;
         };
         self.keyspace.stats.hits += u64::from(matches!(purpose, Purpose::Read | Purpose::Fetch));
-        // SAFETY: the entry was found just now, and nothing was removed or moved since; `self`, and through it the
-        // keyspace, is borrowed mutably for as long as the result is used.
+        // SAFETY: the entry was just found, and nothing has been removed or moved since. The result borrows
+        // `self`, and with it the keyspace, mutably, so the access is exclusive.
         let mut entry = unsafe { EntryMut::from_pointer(pointer) };
         if purpose != Purpose::Peek {
             let is_request = matches!(purpose, Purpose::Read | Purpose::Fetch);
@@ -207,7 +207,8 @@ impl<'a> Keys<'a> {
         Some(entry.into_ref())
     }
 
-    /// Let an expired key not be there; false if it is to be seen all the same.
+    /// Removes or hides an expired key, depending on the expiry mode. Returns false if the key should remain
+    /// visible.
     #[cold]
     fn forget_expired(&mut self, key: &HashedKey<'_>) -> bool {
         match self.keyspace.expiry_mode {
@@ -220,34 +221,37 @@ impl<'a> Keys<'a> {
         true
     }
 
-    /// Make a change to a packed collection that was looked up before; false if the key does not hold one.
+    /// Applies a splice to a packed collection that was already looked up. Returns false if the key does not
+    /// exist.
     #[inline]
     pub fn splice(&mut self, key: &HashedKey<'_>, splice: Splice<'_>) -> bool {
         self.database_mut().splice(key, splice)
     }
 
-    /// The object that was found under a key before, to be changed; `None` if it holds none.
+    /// Returns the object at a key that was already looked up, for modification, or `None` if the key holds
+    /// no object.
     #[inline]
     pub fn object_mut(&mut self, key: &HashedKey<'_>) -> Option<ObjectMut<'_>> {
         self.keyspace.object_mut(self.db, key)
     }
 
-    /// Free an object that is under no key, in slices if it is large.
+    /// Frees an object that is not stored under any key, incrementally if it is large.
     pub fn dispose(&mut self, object: Object) {
         self.keyspace.dispose(object);
     }
 
-    /// Store a value, in the place of whatever the key held; true if the key is new.
+    /// Stores a value, replacing any existing one. Returns true if the key is new.
     #[inline]
     pub fn set(&mut self, key: &HashedKey<'_>, value: NewValue<'_>, expiry: NewExpiry) -> bool {
         if expiry == NewExpiry::Keep || self.keyspace.effects.replacements_wanted {
-            // What an expired key leaves behind is not to be kept, and its expiry is reported where that is needed.
+            // Expire the old key first, so that KEEPTTL does not inherit its TTL and the expiration is
+            // reported if required.
             self.peek(key);
         }
         self.database_mut().set(key, value, expiry)
     }
 
-    /// The same with what memcached's protocol keeps beside the value.
+    /// Like `set`, but also stores memcached item metadata.
     pub fn set_with_item(
         &mut self,
         key: &HashedKey<'_>,
@@ -261,57 +265,59 @@ impl<'a> Keys<'a> {
         self.database_mut().set_with_item(key, value, expiry, item)
     }
 
-    /// Remove a key; false if there is none.
+    /// Removes a key. Returns false if it does not exist.
     #[inline]
     pub fn remove(&mut self, key: &HashedKey<'_>) -> bool {
         self.exists(key) && self.database_mut().remove(key)
     }
 
-    /// Let a key expire at a Unix time in milliseconds, or never; false if there is no such key. A time in the past
-    /// is stored like any other.
+    /// Sets a key's expiry to a Unix time in milliseconds, or clears it. Returns false if the key does not
+    /// exist. A time in the past is stored like any other.
     #[inline]
     pub fn set_expiry(&mut self, key: &HashedKey<'_>, expiry_ms: Option<i64>) -> bool {
         self.exists(key) && self.database_mut().set_expiry(key, expiry_ms)
     }
 
-    /// Replace an integer by another, keeping the key's expiry; false if the key does not hold an integer.
+    /// Replaces an integer value and keeps the TTL. Returns false if the key does not hold an integer.
     #[inline]
     pub fn set_int_in_place(&mut self, key: &HashedKey<'_>, value: i64) -> bool {
         self.exists(key) && self.database_mut().set_int_in_place(key, value)
     }
 
-    /// Add bytes to the end of a string, or store them under a key that is new; returns the new length.
+    /// Appends bytes to a string, creating the key if necessary. Returns the new length.
     pub fn append(&mut self, key: &HashedKey<'_>, bytes: &[u8]) -> usize {
         self.read_for_write(key);
         self.database_mut().append(key, bytes)
     }
 
-    /// Write bytes into a string from `offset` on; see [`DatabaseMut::write_at`].
+    /// Overwrites part of a string, starting at `offset`; see [`DatabaseMut::write_at`].
     pub fn write_at(&mut self, key: &HashedKey<'_>, offset: usize, bytes: &[u8]) -> usize {
         self.read_for_write(key);
         self.database_mut().write_at(key, offset, bytes)
     }
 
-    /// Give a value, with its expiry, another key, in the place of what that held; false if there is no `from`.
+    /// Renames `from` to `to`, keeping its TTL and replacing any existing `to`. Returns false if `from` does
+    /// not exist.
     pub fn rename(&mut self, from: &HashedKey<'_>, to: &HashedKey<'_>) -> bool {
         self.exists(to);
         self.exists(from) && self.database_mut().rename(from, to)
     }
 
-    /// Store a copy of a value, with its expiry, under a key of database `to_db`, in the place of what that held;
-    /// false if there is no `from`.
+    /// Copies the value and TTL of `from` to the key `to` in database `to_db`, replacing any existing value.
+    /// Returns false if `from` does not exist.
     pub fn copy(&mut self, from: &HashedKey<'_>, to_db: usize, to: &HashedKey<'_>) -> bool {
         self.in_database(to_db).exists(to);
         self.exists(from) && self.keyspace.copy_key(self.db, from, to_db, to)
     }
 
-    /// Move a key to database `to_db`; false if there is none here, or one there already.
+    /// Moves a key to database `to_db`. Returns false if it does not exist here or already exists there.
     pub fn move_to(&mut self, key: &HashedKey<'_>, to_db: usize) -> bool {
         let free = !self.in_database(to_db).exists(key);
         free && self.exists(key) && self.keyspace.move_key(self.db, to_db, key)
     }
 
-    /// A key, each with nearly the same chance; `None` if there are none. Expired keys that are met are removed.
+    /// Returns a nearly uniformly random key, or `None` if none is found. Expired keys that are drawn are
+    /// removed.
     pub fn random(&mut self, rng: &mut Rng) -> Option<Vec<u8>> {
         for _ in 0..RANDOM_ATTEMPTS_MAX {
             let entry = self.database().random(rng)?;
@@ -324,7 +330,7 @@ impl<'a> Keys<'a> {
     }
 }
 
-/// An entry's collection.
+/// Returns the entry's collection after checking its type.
 #[inline]
 fn collection_of(
     entry: Option<EntryRef<'_>>,

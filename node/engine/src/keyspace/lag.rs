@@ -1,23 +1,24 @@
-//! How late expired keys were removed.
+//! A histogram of the delay between a key's expiry time and its removal.
 
 use std::fmt;
 
-/// Buckets: less than a millisecond, then each twice as wide as the one before; the last one has all that is longer.
+/// Number of buckets. The first is for lags under 1 ms, each further one doubles in width, and the last is
+/// unbounded.
 const BUCKETS: usize = 26;
 
-/// Numbers of keys by the milliseconds between their deadline and their removal.
+/// Counts of expired keys by the milliseconds between their expiry time and their removal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LagHistogram([u64; BUCKETS]);
 
 impl LagHistogram {
-    /// A key was removed so many milliseconds after its time was over.
+    /// Records a key that was removed `lag_ms` after its expiry time.
     #[inline]
     pub(super) fn note(&mut self, lag_ms: i64) {
         let bucket = i64::BITS - lag_ms.max(0).leading_zeros();
         self.0[(bucket as usize).min(BUCKETS - 1)] += 1;
     }
 
-    /// The buckets in which there is something: the least lag that belongs there, in milliseconds, and how many keys.
+    /// Returns the lower bound in milliseconds and the count of each non-empty bucket.
     pub fn buckets(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         let counts = self.0.iter().copied().enumerate();
         counts.filter(|(_, count)| *count > 0).map(|(bucket, count)| ((1 << bucket) >> 1, count))
@@ -25,7 +26,7 @@ impl LagHistogram {
 }
 
 impl fmt::Display for LagHistogram {
-    /// As INFO has histograms: `0=120,1=7,8=1`.
+    /// Formats the histogram for INFO, for example `0=120,1=7,8=1`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, (lag_ms, count)) in self.buckets().enumerate() {
             let comma = if index > 0 { "," } else { "" };

@@ -1,8 +1,8 @@
-//! The keyspace: databases of 16 384 small hash tables of packed entries.
+//! The keyspace: each database consists of 16,384 small hash tables of packed entries.
 //!
-//! From the outside in: [`Keyspace`] holds the [`Database`]s and their memory; a database has a table of entries for
-//! each slot; a table is segments of [`Cell`](cell::Cell)s that point to entries; an entry is one block of memory.
-//! Commands see a database through [`Keys`], which keeps expired keys out of sight.
+//! [`Keyspace`] holds the [`Database`]s and their memory. A database has one table per slot. A table consists
+//! of segments of [`Cell`](cell::Cell)s, which point to entries, and each entry is a single allocation.
+//! Commands access a database through [`Keys`], which hides expired keys.
 
 mod cell;
 mod database;

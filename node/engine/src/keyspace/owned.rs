@@ -1,4 +1,4 @@
-//! Owned entries, and changes to an entry in its place.
+//! Owned entries (`EntryBox`) and in-place modification of entries (`EntryMut`).
 
 use std::ptr::NonNull;
 use std::sync::Arc;
@@ -12,31 +12,33 @@ use super::value::Splice;
 use crate::collections::Object;
 use crate::memory::SlabAllocator;
 
-/// An entry that belongs to the holder of this, not to a table. Dropping it leaks the entry: give it to a table or to
+/// An owned entry that is not in a table. Dropping it leaks the entry, so insert it into a table or call
 /// [`EntryBox::dispose`].
 #[must_use]
 pub(super) struct EntryBox(NonNull<u8>);
 
 impl EntryBox {
-    /// Write a new entry.
+    /// Allocates and writes a new entry.
     #[inline]
     pub fn build(store: &mut Store, draft: EntryDraft<'_>) -> EntryBox {
         let block = store.slabs.allocate(draft.size());
-        // SAFETY: the block is new and large enough; what the draft borrows cannot lie in it.
+        // SAFETY: the block was just allocated with `draft.size()` bytes and is 8-byte aligned. Being new, it
+        // cannot overlap the key or value that `draft` borrows.
         unsafe { draft.write(block, store.epoch) };
         EntryBox(block)
     }
 
-    /// Take over the entry that a cell points to.
+    /// Takes ownership of the entry that a cell points to.
     ///
     /// # Safety
-    /// It is a live entry, and the cell is not used as a pointer to it any more, unless it gets the entry back.
+    /// `pointer` must point to a live entry. The cell must not be dereferenced again unless the entry is
+    /// stored back into it.
     #[inline]
     pub unsafe fn from_pointer(pointer: NonNull<u8>) -> Self {
         Self(pointer)
     }
 
-    /// The entry's address, for a cell that takes the entry over.
+    /// Gives up ownership and returns the pointer, to be stored in a cell.
     #[inline]
     pub fn into_pointer(self) -> NonNull<u8> {
         self.0
@@ -44,12 +46,13 @@ impl EntryBox {
 
     #[inline]
     pub fn get(&self) -> EntryRef<'_> {
-        // SAFETY: the entry is alive as long as its owner, and not changed while that is borrowed.
+        // SAFETY: `self` owns a live entry, and the result borrows `self`, so the entry is not replaced or
+        // freed while the result is in use.
         unsafe { EntryRef::from_pointer(self.0) }
     }
 
-    /// Free the entry and its value; a running image gets what it has not got yet. `db` is the database the entry was
-    /// in, as the image numbers it.
+    /// Frees the entry and its value, after writing it to the snapshot in progress if necessary. `db` is the
+    /// number of the entry's database in that snapshot.
     #[inline]
     pub fn dispose(self, store: &mut Store, db: usize) {
         if store.is_out(self.get()) {
@@ -59,25 +62,26 @@ impl EntryBox {
         }
     }
 
-    /// Free the entry and its value, whatever an image has got of it.
+    /// Frees the entry and its value without notifying the snapshot.
     #[inline]
     pub fn free(self, store: &mut Store) {
         self.drop_value(store);
         self.free_block(store);
     }
 
-    /// Have it in a running image before it is changed or moved. `db` as for [`EntryBox::dispose`].
+    /// Writes the entry to the snapshot in progress, if necessary, before it is modified or moved. `db` is as
+    /// for [`EntryBox::dispose`].
     #[inline]
     pub fn release(&mut self, store: &mut Store, db: usize) {
-        // SAFETY: the entry is alive and nothing but its owner refers to it.
+        // SAFETY: `self` owns a live entry, and `&mut self` rules out other references to it.
         unsafe { EntryMut::from_pointer(self.0) }.release(store, db);
     }
 
-    /// The value becomes another database's, where nobody knows it by its number.
+    /// Clears the CAS token of a value that moves to another database.
     pub fn renumber(&mut self) {
         if self.get().header().has_item() {
             let item = self.get().item().unnumbered();
-            // SAFETY: as in `release`.
+            // SAFETY: `self` owns a live entry, and `&mut self` rules out other references to it.
             unsafe { EntryMut::from_pointer(self.0) }.set_item(item);
         }
     }
@@ -85,12 +89,13 @@ impl EntryBox {
     #[inline]
     fn free_block(self, store: &mut Store) {
         let size = self.get().layout().size();
-        // SAFETY: a block is always allocated, and overwritten, with an entry of its size class.
+        // SAFETY: the block came from `store.slabs`, and in-place changes never alter an entry's size class,
+        // so `size` maps to the class that was allocated. `self` is consumed, so the block is not used again.
         unsafe { store.slabs.free(self.0, size) };
     }
 
-    /// Make the entry what `draft` says, in its place if the new one needs a block of the same size. The old value is
-    /// freed, the address may change.
+    /// Replaces the entry with `draft` and frees the old value. The block is reused if the size class is the
+    /// same and no snapshot needs the old entry; otherwise the address changes.
     #[inline]
     pub fn overwrite(self, store: &mut Store, db: usize, draft: EntryDraft<'_>) -> EntryBox {
         if SlabAllocator::usable_bytes(self.get().layout().size())
@@ -102,18 +107,19 @@ impl EntryBox {
             return new;
         }
         self.drop_value(store);
-        // SAFETY: the block is large enough; the draft came from outside, as no reference into this entry can be
-        // alive while its owner is consumed.
+        // SAFETY: the new entry has the same size class, so it fits in this aligned block. `draft` cannot
+        // borrow from this entry, because `self` was moved into this call.
         unsafe { draft.write(self.0, store.epoch) };
         self
     }
 
-    /// The same value with another expiry. The address may change.
+    /// Returns the entry with a different expiry. The address may change.
     pub fn with_expiry(mut self, store: &mut Store, db: usize, expiry_ms: Option<i64>) -> EntryBox {
         self.release(store, db);
         let entry = self.get();
         if let (Some(expiry_ms), true) = (expiry_ms, entry.header().has_expiry()) {
-            // SAFETY: an entry with an expiry has it after the header, aligned.
+            // SAFETY: the expiry flag is set, so an aligned `i64` follows the header. `self` owns the entry,
+            // so the access is exclusive.
             unsafe { self.0.add(HEADER_BYTES).cast::<i64>().write(expiry_ms) };
             return self;
         }
@@ -124,12 +130,13 @@ impl EntryBox {
         new.with_fetched(is_fetched)
     }
 
-    /// The same value with something else beside it. The address may change.
+    /// Returns the entry with different memcached metadata. The address may change.
     pub fn with_item(mut self, store: &mut Store, db: usize, item: Item) -> EntryBox {
         self.release(store, db);
         let entry = self.get();
         if entry.header().has_item() {
-            // SAFETY: the entry is alive, and nothing but its owner refers to it.
+            // SAFETY: `self` owns a live entry. `entry` is the only other reference to it and is not used
+            // again on this path.
             unsafe { EntryMut::from_pointer(self.0) }.set_item(item);
             return self;
         }
@@ -144,21 +151,21 @@ impl EntryBox {
         new.with_fetched(is_fetched)
     }
 
-    /// The same, which a client of memcached's protocol may have got before.
+    /// Sets the fetched flag if `is_fetched` is true.
     fn with_fetched(self, is_fetched: bool) -> Self {
         if is_fetched {
-            // SAFETY: the entry is alive, and nothing but its owner refers to it.
+            // SAFETY: `self` owns a live entry and was passed by value, so no other reference to it exists.
             unsafe { EntryMut::from_pointer(self.0) }.set_fetched();
         }
         self
     }
 
-    /// The same value, with its expiry, under another key.
+    /// Returns an entry with the same value and TTL under another key.
     pub fn with_key(mut self, store: &mut Store, db: usize, key: &[u8]) -> EntryBox {
         self.release(store, db);
         let entry = self.get();
         let object = self.take_object();
-        // A client that knows the value by its number knows it under the old key.
+        // The CAS token is valid only for the old key.
         let item = entry.item().unnumbered();
         let draft = EntryDraft::of(entry, object, key, entry.expiry_ms()).with_item(item);
         let new = EntryBox::build(store, draft);
@@ -166,7 +173,8 @@ impl EntryBox {
         new
     }
 
-    /// A packed value with a change made to it; a running image has it already. The address may change.
+    /// Returns a reallocated entry with `splice` applied to its packed value. The entry must already have
+    /// been written to any snapshot in progress.
     pub fn spliced(self, store: &mut Store, splice: Splice<'_>) -> EntryBox {
         let entry = self.get();
         let Layout { value_start, value_bytes, .. } = entry.layout();
@@ -176,8 +184,9 @@ impl EntryBox {
         let length = value_bytes - remove + splice.inserted_bytes();
         let header = entry.header().with_value_length(packed_length(length));
         let block = store.slabs.allocate(value_start + length);
-        // SAFETY: the new block has room for the head of the old one up to `at`, the pieces, and the old tail; `at` and
-        // `remove` lie within the old value. The blocks are distinct, and the pieces borrowed from outside.
+        // SAFETY: the new block has `value_start + length` bytes, which is exactly the prefix up to `at`, the
+        // inserted pieces and the old tail. `at + remove` is within the old value. The block is newly
+        // allocated, so it overlaps neither the old entry nor the pieces.
         unsafe {
             block.copy_from_nonoverlapping(self.0, value_start + at);
             block.cast::<Header>().write(header);
@@ -192,14 +201,15 @@ impl EntryBox {
         EntryBox(block)
     }
 
-    /// Give up this entry's share of a large string, or free its object.
+    /// Drops the entry's reference to a large string, or frees its object.
     #[inline]
     fn drop_value(&self, store: &mut Store) {
         match self.get().header().encoding() {
             Encoding::Bytes | Encoding::ShortInt | Encoding::Int => {}
             Encoding::Large => {
                 let Layout { value_start, .. } = self.get().layout();
-                // SAFETY: that is where the `Arc` is; the entry is freed or overwritten next.
+                // SAFETY: the encoding is `Large`, so an initialised, aligned `Arc` is at `value_start`.
+                // Every caller frees or overwrites the entry next, so the `Arc` is dropped only once.
                 unsafe { self.0.add(value_start).cast::<Arc<Vec<u8>>>().drop_in_place() };
             }
             Encoding::Object => {
@@ -210,17 +220,19 @@ impl EntryBox {
         }
     }
 
-    /// Take an object over; the entry is freed or overwritten next, without another look at its value.
+    /// Moves the object out of the entry. The caller must then free or overwrite the entry without using or
+    /// dropping its object again.
     fn take_object(&self) -> Option<Box<Object>> {
         if self.get().header().encoding() != Encoding::Object {
             return None;
         }
         let Layout { value_start, .. } = self.get().layout();
-        // SAFETY: that is where the `Box` is, and the caller ensures that this copy is the only one that is used.
+        // SAFETY: the encoding is `Object`, so an initialised, aligned `Box` is at `value_start`. Callers
+        // never use or drop the copy left in the entry, so the result is the sole owner.
         Some(unsafe { self.0.add(value_start).cast::<Box<Object>>().read() })
     }
 
-    /// As `dispose`, for an entry whose object was taken, if it had one.
+    /// Frees an entry whose object, if it had one, was moved out by `take_object`.
     fn dispose_without_object(self, store: &mut Store) {
         if self.get().header().encoding() != Encoding::Object {
             self.drop_value(store);
@@ -233,31 +245,33 @@ fn packed_length(length: usize) -> u16 {
     u16::try_from(length).expect("a packed value is converted long before it has 64 KiB")
 }
 
-/// An entry in a table, to be changed without changing its size class.
+/// A mutable reference to an entry, for changes that keep its size class.
 pub struct EntryMut<'a>(EntryRef<'a>, NonNull<u8>);
 
 impl<'a> EntryMut<'a> {
     /// # Safety
-    /// `pointer` is a live entry's, and nothing else refers to it during `'a`.
+    /// `pointer` must point to a live entry, and no other reference to it may be used during `'a`.
     #[inline]
     pub(super) unsafe fn from_pointer(pointer: NonNull<u8>) -> Self {
-        // SAFETY: the caller's promise; methods that change the entry borrow `self` mutably.
+        // SAFETY: the caller guarantees exclusive access to a live entry for `'a`. Methods that modify it
+        // take `&mut self`, so they cannot run while a reference from `get` is in use.
         Self(unsafe { EntryRef::from_pointer(pointer) }, pointer)
     }
 
-    /// The entry, to be read.
+    /// Returns a shared reference to the entry.
     #[inline]
     pub fn get(&self) -> EntryRef<'_> {
         self.0
     }
 
-    /// The entry, to be read for as long as it is borrowed from its table.
+    /// Converts this into a shared reference with the same lifetime.
     #[inline]
     pub fn into_ref(self) -> EntryRef<'a> {
         self.0
     }
 
-    /// Have it in a running image before it is changed. `db` is the database it is in, as the image numbers it.
+    /// Writes the entry to the snapshot in progress, if necessary, before it is modified. `db` is the number
+    /// of the entry's database in that snapshot.
     #[inline]
     pub(super) fn release(&mut self, store: &mut Store, db: usize) {
         if !store.is_out(self.0) {
@@ -265,7 +279,7 @@ impl<'a> EntryMut<'a> {
         }
     }
 
-    /// Note which image it is out of.
+    /// Sets the entry's snapshot epoch.
     #[inline]
     pub(super) fn set_epoch(&mut self, epoch: Epoch) {
         self.set_header(self.0.header().with_epoch(epoch));
@@ -273,20 +287,21 @@ impl<'a> EntryMut<'a> {
 
     #[inline]
     fn set_header(&mut self, header: Header) {
-        // SAFETY: an entry starts with an aligned header.
+        // SAFETY: every entry is 8-byte aligned and starts with a header, and `self` has exclusive access to
+        // this live entry.
         unsafe { self.1.cast::<Header>().write(header) };
     }
 
-    /// Set the 24 access bits.
+    /// Sets the 24 access bits.
     #[inline]
     pub fn set_access(&mut self, access: u32) {
-        // A header that stays the same is not written: that would make its cache line dirty for nothing.
+        // Skip the write if nothing changes, to avoid dirtying the cache line.
         if self.0.access() != access {
             self.set_header(self.0.header().with_access(access));
         }
     }
 
-    /// Note that a client of memcached's protocol has got the value.
+    /// Marks the value as fetched by a memcached client.
     #[inline]
     pub fn set_fetched(&mut self) {
         if !self.0.is_fetched() {
@@ -294,16 +309,17 @@ impl<'a> EntryMut<'a> {
         }
     }
 
-    /// Replace what stands beside the value, if there is room for it.
+    /// Replaces the memcached metadata. Does nothing if the entry has no space for it.
     fn set_item(&mut self, item: Item) {
         let header = self.0.header();
         if header.has_item() {
-            // SAFETY: that is where it stands, aligned to eight.
+            // SAFETY: the item flag is set, so the entry has an `Item` at `item_start`, which is a multiple
+            // of 8. `self` has exclusive access.
             unsafe { self.1.add(item_start(header)).cast::<Item>().write(item) };
         }
     }
 
-    /// The value becomes another: who knows it by its number has to notice.
+    /// Clears the CAS token and item state because the value is changing, so that a later CAS fails.
     #[inline]
     pub(super) fn renumber(&mut self) {
         if self.0.header().has_item() {
@@ -311,7 +327,8 @@ impl<'a> EntryMut<'a> {
         }
     }
 
-    /// Replace an integer by another; false if the value is no integer or the new one needs another form.
+    /// Replaces an integer in place. Returns false if the value is not an integer, or if the new one needs a
+    /// different encoding.
     #[inline]
     pub fn set_int(&mut self, value: i64) -> bool {
         self.renumber();
@@ -320,7 +337,8 @@ impl<'a> EntryMut<'a> {
             (Encoding::ShortInt, Ok(short)) => self.set_header(header.with_value_length(short)),
             (Encoding::Int, _) => {
                 let Layout { value_start, .. } = self.0.layout();
-                // SAFETY: an integer lies there.
+                // SAFETY: the encoding is `Int`, so the entry has 8 bytes at `value_start`. The write is
+                // unaligned, and `self` has exclusive access.
                 unsafe { self.1.add(value_start).cast::<i64>().write_unaligned(value) };
             }
             _ => return false,
@@ -328,8 +346,8 @@ impl<'a> EntryMut<'a> {
         true
     }
 
-    /// Give an embedded byte value another length, zeros added at its end, and mark it as modified. Returns the value,
-    /// or `None` if the value is of another form or the block is not of the size that the new length needs.
+    /// Resizes an inline string in place, zero-padding it, and marks it as raw. Returns the value, or `None`
+    /// if it is not inline or the new length needs a different size class.
     pub fn resize_value(&mut self, length: usize) -> Option<&mut [u8]> {
         self.renumber();
         let header = self.0.header();
@@ -340,7 +358,8 @@ impl<'a> EntryMut<'a> {
             return None;
         }
         self.set_header(header.with_value_length(u16::try_from(length).ok()?).with_raw(true));
-        // SAFETY: the block has room for the longer value, of which the first `value_bytes` are initialised.
+        // SAFETY: the size class is unchanged, so the block holds `length` value bytes. The first
+        // `value_bytes` are initialised and the rest are zeroed here. The slice borrows `self` mutably.
         unsafe {
             let start = self.1.add(value_start);
             start.add(value_bytes.min(length)).write_bytes(0, length.saturating_sub(value_bytes));
@@ -348,7 +367,8 @@ impl<'a> EntryMut<'a> {
         }
     }
 
-    /// Make a change to a packed value, if that needs no block of another size; false, and nothing done, if it does.
+    /// Applies a splice to a packed value in place. Returns false, without changing anything, if the result
+    /// needs a different size class.
     #[inline]
     pub fn splice(&mut self, splice: Splice<'_>) -> bool {
         let header = self.0.header();
@@ -363,8 +383,9 @@ impl<'a> EntryMut<'a> {
             return false;
         }
         self.set_header(header.with_value_length(packed_length(length)));
-        // SAFETY: the block has room for `length` bytes of value, and `at` and `remove` lie within the old one. The
-        // pieces are borrowed from outside: nothing else refers to this entry.
+        // SAFETY: the size class is unchanged, so the block holds `length` value bytes, and `at + remove` is
+        // within the old value. The tail is moved with an overlapping copy. The pieces cannot overlap the
+        // entry, because `self` has exclusive access to it.
         unsafe {
             let mut to = self.1.add(value_start + at);
             to.add(inserted).copy_from(to.add(remove), value_bytes - at - remove);
@@ -376,30 +397,33 @@ impl<'a> EntryMut<'a> {
         true
     }
 
-    /// Set a packed value's own flag.
+    /// Sets the type-specific flag of a packed value.
     pub fn set_flag(&mut self, flag: bool) {
         self.set_header(self.0.header().with_raw(flag));
     }
 
-    /// The object that the value is, to be changed.
+    /// Returns the value for modification if it is an `Object`.
     #[inline]
     pub fn into_object(self) -> Option<&'a mut Object> {
         if self.0.header().encoding() != Encoding::Object {
             return None;
         }
         let Layout { value_start, .. } = self.0.layout();
-        // SAFETY: that is where the aligned `Box` is; nothing else refers to the entry during `'a`.
+        // SAFETY: the encoding is `Object`, so an initialised, aligned `Box` is at `value_start`. `self` had
+        // exclusive access for `'a` and is consumed.
         Some(unsafe { self.1.add(value_start).cast::<Box<Object>>().as_mut() })
     }
 
-    /// A large value, to be changed: copied first if replies that are still being sent share it.
+    /// Returns a large string for modification. It is cloned first if it is shared, for example with replies
+    /// that are still being sent.
     pub fn large_value(&mut self) -> Option<&mut Vec<u8>> {
         self.renumber();
         if self.0.header().encoding() != Encoding::Large {
             return None;
         }
         let Layout { value_start, .. } = self.0.layout();
-        // SAFETY: that is where the aligned `Arc` is, and `self` is borrowed as long as the vector.
+        // SAFETY: the encoding is `Large`, so an initialised, aligned `Arc` is at `value_start`. The result
+        // borrows `self` mutably, so the access is exclusive.
         let value = unsafe { self.1.add(value_start).cast::<Arc<Vec<u8>>>().as_mut() };
         Some(Arc::make_mut(value))
     }

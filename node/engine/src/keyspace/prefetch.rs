@@ -1,13 +1,13 @@
-//! Asking the processor for a cache line before it is needed.
+//! Software prefetching of cache lines.
 
-/// Bytes of a cache line.
+/// Size of a CPU cache line.
 pub const LINE_BYTES: usize = 64;
 
-/// Start to load the cache line at `address`. Any address will do, also one that is not mapped.
+/// Prefetches the cache line at `address`. Any address is allowed, even an unmapped one.
 #[inline(always)]
 pub fn prefetch(address: *const u8) {
     #[cfg(target_arch = "x86_64")]
-    // SAFETY: prefetching reads nothing that the program could see, and never faults.
+    // SAFETY: a prefetch is only a hint. It has no observable effect and never faults, whatever the address.
     unsafe {
         use core::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
         _mm_prefetch::<_MM_HINT_T0>(address.cast());

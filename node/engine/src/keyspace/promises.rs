@@ -1,21 +1,24 @@
-//! What memcached's clients were told of whole databases: that one will be emptied, and which numbers of values count.
+//! Keyspace-wide memcached state that must survive restarts and failovers: delayed flushes and invalidated
+//! CAS tokens.
 //!
-//! It stands in front of an image's keys, in auxiliary fields, and in the stream of changes as the argument of an ECHO. Other
-//! servers pass over the one and do nothing with the other.
+//! It is stored in auxiliary fields before the keys of a snapshot, and replicated as the argument of an ECHO.
+//! Other servers skip the fields and treat the ECHO as a no-op.
 
 use super::space::Keyspace;
 
-/// A database that is to be emptied: its number, and when, in Unix milliseconds; 0: not any more.
+/// Field for a delayed flush. Its value is the database number and the Unix time in milliseconds; a time of 0
+/// cancels the flush.
 const FLUSH_FIELD: &str = "pycluster-flush";
-/// Up to here, numbers that the server has given count no more.
+/// Field for the highest invalidated server-assigned CAS token.
 const VOID_FIELD: &str = "pycluster-void";
 
-/// Databases that are to be emptied, and when, in Unix milliseconds.
+/// Delayed flushes, as pairs of database number and Unix time in milliseconds.
 #[derive(Clone, Debug, Default)]
 pub struct PlannedFlushes(Vec<(usize, i64)>);
 
 impl PlannedFlushes {
-    /// Have a database emptied then, or not at all, in the place of what was planned for it; whether anything was.
+    /// Schedules a flush of `db` at `at_ms`, replacing any earlier schedule; `None` cancels it. Returns
+    /// whether a flush was already scheduled.
     pub fn plan(&mut self, db: usize, at_ms: Option<i64>) -> bool {
         let before = self.0.len();
         self.0.retain(|(other, _)| *other != db);
@@ -24,27 +27,27 @@ impl PlannedFlushes {
         was_planned
     }
 
-    /// A database whose time has come.
+    /// Returns a database whose flush is due.
     #[inline]
     pub fn due(&self, now_ms: i64) -> Option<usize> {
         self.0.iter().find(|(_, at_ms)| *at_ms <= now_ms).map(|(db, _)| *db)
     }
 }
 
-/// One of them, as the stream of changes has it.
+/// Encodes a delayed flush for the replication stream.
 pub fn flush_record(db: usize, at_ms: Option<i64>) -> Vec<u8> {
     format!("{FLUSH_FIELD} {db} {}", at_ms.unwrap_or_default()).into_bytes()
 }
 
 impl Keyspace {
-    /// All that clients were told, as names and texts.
+    /// Returns the keyspace-wide memcached state as field names and values.
     pub fn promises(&self) -> Vec<(&'static str, String)> {
         let flushes = self.flushes.0.iter().map(|(db, at_ms)| (FLUSH_FIELD, format!("{db} {at_ms}")));
         let void_to = self.cas_clock.void_to();
         flushes.chain((void_to > 0).then(|| (VOID_FIELD, void_to.to_string()))).collect()
     }
 
-    /// Take over what [`Self::promises`] has said; false if it is something else.
+    /// Applies a field produced by [`Self::promises`]. Returns false if the field is unknown or malformed.
     pub fn take_promise(&mut self, name: &[u8], text: &[u8]) -> bool {
         let is_flush = name == FLUSH_FIELD.as_bytes();
         if !is_flush && name != VOID_FIELD.as_bytes() {
@@ -68,7 +71,7 @@ impl Keyspace {
     }
 }
 
-/// Numbers with blanks between them.
+/// Parses space-separated integers.
 fn numbers(text: &[u8]) -> Option<Vec<u64>> {
     std::str::from_utf8(text).ok()?.split(' ').map(|word| word.parse().ok()).collect()
 }

@@ -1,28 +1,28 @@
-//! Evicting where some keys are protected from it, though hardly any others may be left.
+//! Fallback eviction for when nearly all keys are protected by `eviction-protect`.
 //!
-//! Evictors draw keys at random, and give up when all that they drew are protected. Then the keyspace is searched, from
-//! where the last search has ended. When there was nothing to be found, all that can be evicted from then on has come
-//! since, and is noted as it comes: nobody searches in vain twice.
+//! Evictors sample keys and give up if all samples are protected. The keyspace is then searched, starting
+//! where the previous search stopped. If that finds nothing, only keys that are created or given a TTL later
+//! can be evictable. Those are recorded as they appear, so a fruitless search is not repeated.
 
 use super::effects::Effects;
 use super::entry::EntryRef;
 use super::space::Keyspace;
 use crate::evict::Protected;
 
-/// Keys that are looked at in one step of a search.
+/// Keys examined per scan step of a search.
 const SEARCHED_AT_ONCE: usize = 64;
-/// Keys that are noted; when there are more, drawing them at random is as good.
+/// Maximum number of new candidates recorded. Beyond this, random sampling finds them just as well.
 const NEWCOMERS_MAX: usize = 1_024;
 
-/// Which keys are protected, and how far the search for others is.
+/// The protected patterns, and the progress of the search for unprotected keys.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Protection {
     protected: Protected,
-    /// Database and cursor.
+    /// The database and cursor at which the search resumes.
     position: (usize, u64),
 }
 
-/// Keys that have come or got an expiry since a search has found none that may be evicted.
+/// Keys that were created or given a TTL since a search found no evictable key.
 #[derive(Debug, Default)]
 pub(super) struct Newcomers {
     protected: Protected,
@@ -31,7 +31,7 @@ pub(super) struct Newcomers {
 }
 
 impl Effects {
-    /// Note a key that may be evicted from now on, while that is asked for.
+    /// Records a key that may have become evictable, if new candidates are being tracked.
     #[inline]
     pub(super) fn has_come(&mut self, db: usize, key: &[u8]) {
         if self.newcomers.is_some() {
@@ -54,7 +54,7 @@ impl Effects {
 }
 
 impl Keyspace {
-    /// Evict none of these keys from now on.
+    /// Sets the patterns of keys that must not be evicted.
     pub fn protect(&mut self, protected: &Protected) {
         if self.protection.protected != *protected {
             self.protection.protected = protected.clone();
@@ -62,19 +62,20 @@ impl Keyspace {
         }
     }
 
-    /// Whether there are protected keys.
+    /// Whether any protection patterns are configured.
     #[inline]
     pub fn has_protected(&self) -> bool {
         !self.protection.protected.is_empty()
     }
 
-    /// Whether a key is never evicted.
+    /// Whether `key` is protected from eviction.
     #[inline]
     pub fn is_protected(&self, key: &[u8]) -> bool {
         self.protection.protected.has(key)
     }
 
-    /// Evict a key that may be, wherever it is; false if there is none. With `volatile_only`, those may that expire.
+    /// Searches the whole keyspace for an evictable key and evicts it. Returns false if there is none. With
+    /// `volatile_only`, only keys with a TTL are evictable.
     pub fn evict_any(&mut self, volatile_only: bool) -> bool {
         if self.protection.protected.has_all() {
             return false;
@@ -82,7 +83,7 @@ impl Keyspace {
         if self.effects.newcomers.as_ref().is_some_and(|newcomers| newcomers.volatile_only == volatile_only) {
             return self.evict_newcomer(volatile_only);
         }
-        // To the end, and from the beginning: what lies before the position comes last.
+        // Search to the end, then wrap around to cover the keys before the starting position.
         for _ in 0..2 {
             if self.search(volatile_only) {
                 return true;
@@ -107,7 +108,7 @@ impl Keyspace {
         false
     }
 
-    /// Evict the next key from the position on; false if there is none.
+    /// Evicts the next evictable key from the saved position onwards. Returns false if there is none.
     fn search(&mut self, volatile_only: bool) -> bool {
         let (first, mut cursor) = self.protection.position;
         let numbers: Vec<usize> = self.database_numbers().filter(|number| *number >= first).collect();
@@ -125,7 +126,7 @@ impl Keyspace {
                 };
                 let next = self.database(db).scan(cursor, SEARCHED_AT_ONCE, visit);
                 if let Some(key) = found {
-                    // There may be others beside it.
+                    // Resume at the same cursor, because this batch may contain more evictable keys.
                     self.protection.position = (db, cursor);
                     return self.evict(db, &self.hash_key(&key));
                 }
@@ -185,7 +186,7 @@ mod tests {
         assert!(!keyspace.evict(0, &keyspace.hash_key(b"job:1")));
         assert_eq!(evict_all(&mut keyspace, false), 1);
         assert!(keyspace.database(3).find(&key).is_none());
-        // More than are noted, and other patterns: it searches again.
+        // Overflowing the candidate list, or changing the patterns, triggers a new search.
         (0..3_000).for_each(|index| set(&mut keyspace, 0, &format!("page:{index}"), NewExpiry::None));
         assert_eq!(evict_all(&mut keyspace, false), 3_000);
         keyspace.protect(&Protected::default());

@@ -1,8 +1,9 @@
-//! A segment: up to some hundreds of cells in one array, sorted by tag, without gaps.
+//! A table segment: a dense array of up to a few hundred cells, sorted by tag.
 //!
-//! Tags are uniform, so a tag's place is close to `tag * count / 65536`: a look-up starts there and walks the few
-//! cells to it, mostly within one cache line. Open addressing would walk as far at a load of 0.9, and pay for the
-//! gaps with memory; what a sorted array pays is moving half of its cells on insertion, some hundred bytes.
+//! Tags are uniformly distributed, so a tag's index is close to `tag * count / 65536`. A lookup starts there
+//! and probes a few cells linearly, usually within one cache line. Open addressing would probe as far at a
+//! load factor of 0.9, and would waste memory on empty slots. The cost of a sorted array is that an insertion
+//! shifts half of the cells on average, a few hundred bytes.
 
 use std::ptr::NonNull;
 
@@ -10,16 +11,16 @@ use super::cell::{Cell, tag_of};
 use super::prefetch::{LINE_BYTES, prefetch};
 use crate::memory::SlabAllocator;
 
-/// A byte with one value: a node of a table that has another one there is a directory.
+/// A single-valued byte that provides a niche: a table node with any other value there is a directory.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 enum SegmentMark {
     Segment = 0,
 }
 
-/// A sorted array of cells in a block of its own; an empty one has no block.
+/// A sorted array of cells in its own allocation. An empty segment allocates nothing.
 ///
-/// At most a sixteenth of its capacity is unused, or a few cells.
+/// The unused capacity is at most about 1/16, or a few cells.
 pub struct Segment {
     cells: *mut Cell,
     count: u16,
@@ -33,7 +34,8 @@ pub struct Segment {
 }
 
 const CELL_BYTES: usize = size_of::<Cell>();
-/// Cache lines that are asked for ahead of an insertion: the processor finds out by itself that more are read in a row.
+/// Maximum number of cache lines prefetched before an insertion. The hardware prefetcher detects longer
+/// sequential reads by itself.
 const ROOM_LINES_MAX: usize = 8;
 
 impl Segment {
@@ -45,14 +47,15 @@ impl Segment {
         mark: SegmentMark::Segment,
     };
 
-    /// A segment of these cells, which are sorted by tag.
+    /// Creates a segment from cells that are sorted by tag.
     pub fn from_sorted(slabs: &mut SlabAllocator, cells: &[Cell]) -> Segment {
         let mut segment = Segment::EMPTY;
         if cells.is_empty() {
             return segment;
         }
         let (block, capacity) = allocate_cells(slabs, cells.len());
-        // SAFETY: the block is new and has room for that many cells.
+        // SAFETY: `block` was just allocated with capacity for at least `cells.len()` cells, so it is large
+        // enough and cannot overlap `cells`.
         unsafe { std::ptr::copy_nonoverlapping(cells.as_ptr(), block, cells.len()) };
         segment.cells = block;
         segment.capacity = capacity;
@@ -61,13 +64,14 @@ impl Segment {
         segment
     }
 
-    /// The cells in order.
+    /// Returns the cells in tag order.
     #[inline]
     pub fn cells(&self) -> &[Cell] {
         if self.count == 0 {
             return &[];
         }
-        // SAFETY: a segment with cells has a block whose first `count` cells are initialised.
+        // SAFETY: `count` is non-zero, so `self.cells` points to a live, aligned block whose first `count`
+        // cells are initialised. The slice borrows `self`.
         unsafe { std::slice::from_raw_parts(self.cells, usize::from(self.count)) }
     }
 
@@ -76,18 +80,18 @@ impl Segment {
         usize::from(self.count)
     }
 
-    /// Number of cells with the volatile flag.
+    /// Returns the number of cells with the volatile flag.
     #[inline]
     pub fn volatile_len(&self) -> usize {
         usize::from(self.volatile)
     }
 
-    /// Bytes of the array.
+    /// Returns the allocated size of the array in bytes.
     pub fn memory_bytes(&self) -> usize {
         usize::from(self.capacity) * CELL_BYTES
     }
 
-    /// Index of the first cell whose tag is not below `tag`.
+    /// Returns the index of the first cell whose tag is at least `tag`.
     #[inline]
     pub fn lower_bound(&self, tag: u16) -> usize {
         let cells = self.cells();
@@ -102,7 +106,7 @@ impl Segment {
         index
     }
 
-    /// Index of the cell of this hash that `matches`.
+    /// Returns the index of the cell that has the tag of `hash` and satisfies `matches`.
     #[inline]
     pub fn position(&self, hash: u64, mut matches: impl FnMut(Cell) -> bool) -> Option<usize> {
         let tag = tag_of(hash);
@@ -111,14 +115,14 @@ impl Segment {
         same_tag.enumerate().find(|&(_, &cell)| matches(cell)).map(|(offset, _)| start + offset)
     }
 
-    /// Where in memory a look-up of `hash` starts to read.
+    /// Returns the address at which a lookup of `hash` starts probing.
     #[inline]
     pub fn probe_address(&self, hash: u64) -> *const u8 {
         let index = (usize::from(tag_of(hash)) * self.len()) >> 16;
         self.cells.wrapping_add(index).cast()
     }
 
-    /// Start to load the cells that make way when one of `hash` is inserted.
+    /// Prefetches the cells that inserting `hash` will shift.
     #[inline]
     pub fn prefetch_room(&self, hash: u64) {
         let (first, end) = (self.probe_address(hash), self.cells.wrapping_add(self.len()).cast::<u8>());
@@ -126,11 +130,12 @@ impl Segment {
         (1..=lines).for_each(|line| prefetch(first.wrapping_add(line * LINE_BYTES)));
     }
 
-    /// Replace the cell at `index` by one with the same tag; returns the old one.
+    /// Replaces the cell at `index` with one that has the same tag, and returns the old cell.
     #[inline]
     pub fn replace(&mut self, index: usize, cell: Cell) -> Cell {
         assert!(index < self.len());
-        // SAFETY: checked just now.
+        // SAFETY: the assertion shows that `index < count`, so the cell is in bounds and initialised.
+        // `&mut self` makes the access exclusive.
         let place = unsafe { &mut *self.cells.add(index) };
         debug_assert_eq!(place.tag(), cell.tag());
         let old = std::mem::replace(place, cell);
@@ -138,13 +143,14 @@ impl Segment {
         old
     }
 
-    /// Insert a cell before the others of its tag.
+    /// Inserts a cell before any others with the same tag.
     pub fn insert(&mut self, slabs: &mut SlabAllocator, cell: Cell) {
         let index = self.lower_bound(cell.tag());
         let count = self.len();
         let after = count - index;
         if count < usize::from(self.capacity) {
-            // SAFETY: there is room for one cell more, and `index` is at most `count`.
+            // SAFETY: `index <= count < capacity`, so the tail shifted by one cell and the new cell are both
+            // inside the block. `ptr::copy` allows the overlap.
             unsafe {
                 let place = self.cells.add(index);
                 std::ptr::copy(place, place.add(1), after);
@@ -152,7 +158,9 @@ impl Segment {
             }
         } else {
             let (block, capacity) = allocate_cells(slabs, count + 1);
-            // SAFETY: the new block has room for one cell more than the old one has, which is freed once.
+            // SAFETY: `index + after == count`, so the reads cover exactly the initialised cells of the old
+            // block, and the writes cover `count + 1` cells of the new, distinct block. If `self.cells` is
+            // null, both copies have length 0.
             unsafe {
                 std::ptr::copy_nonoverlapping(self.cells, block, index);
                 block.add(index).write(cell);
@@ -166,12 +174,13 @@ impl Segment {
         self.volatile += u16::from(cell.is_volatile());
     }
 
-    /// Take the cell at `index` out.
+    /// Removes and returns the cell at `index`.
     pub fn remove(&mut self, slabs: &mut SlabAllocator, index: usize) -> Cell {
         let count = self.len();
         let cell = self.cells()[index];
         let after = count - index - 1;
-        // SAFETY: `index` is below `count`, so everything moved lies in the block.
+        // SAFETY: the indexing above checked that `index < count`, so the `after` cells that follow are
+        // initialised and inside the block. `ptr::copy` allows the overlap.
         unsafe {
             let place = self.cells.add(index);
             std::ptr::copy(place.add(1), place, after);
@@ -182,22 +191,23 @@ impl Segment {
         cell
     }
 
-    /// Take the last cell out.
+    /// Removes and returns the last cell.
     pub fn pop(&mut self, slabs: &mut SlabAllocator) -> Option<Cell> {
         let last = self.len().checked_sub(1)?;
         Some(self.remove(slabs, last))
     }
 
-    /// Have the array elsewhere, if its slab is being emptied, and let each cell be what `relocate` makes of it: one with the
-    /// same tag and flags.
+    /// Moves the array if its slab is draining, and replaces each cell with the result of `relocate`, which
+    /// must preserve the tag and flags.
     pub fn relocate(
         &mut self,
         slabs: &mut SlabAllocator,
         relocate: &mut dyn FnMut(&mut SlabAllocator, Cell) -> Cell,
     ) {
         let Some(block) = NonNull::new(self.cells) else { return };
-        // SAFETY: the array is a live block, which only the segment refers to; its first `count` cells are initialised, and
-        // what moves records does not touch it.
+        // SAFETY: the array is a live block from `slabs`, and `self.cells`, which the callback updates, is
+        // the only pointer to it. Its first `count` cells are initialised, and `relocate` moves only records,
+        // never this array.
         unsafe {
             slabs.relocate(block.cast(), |block| self.cells = block.cast().as_ptr());
             for index in 0..self.len() {
@@ -210,14 +220,14 @@ impl Segment {
         }
     }
 
-    /// Free the array and become empty; what the cells point to is not touched.
+    /// Frees the array and empties the segment. The records that the cells point to are not freed.
     pub fn clear(&mut self, slabs: &mut SlabAllocator) {
         self.free_block(slabs);
         *self = Segment::EMPTY;
     }
 
-    /// Move into a smaller block when two growth steps would fit into what is unused: one step back is left, so that
-    /// a key that comes and goes does not move the array every time.
+    /// Reallocates to a smaller block once more than two growth steps are unused. This hysteresis keeps
+    /// repeated insertion and removal of one key from reallocating every time.
     fn shrink(&mut self, slabs: &mut SlabAllocator) {
         let count = self.len();
         if count == 0 {
@@ -227,7 +237,8 @@ impl Segment {
             return;
         }
         let (block, capacity) = allocate_cells(slabs, count);
-        // SAFETY: the new block has room for `count` cells, as many as the old one holds.
+        // SAFETY: the old block has `count` initialised cells, and the newly allocated, distinct block has
+        // capacity for at least `count`.
         unsafe { std::ptr::copy_nonoverlapping(self.cells, block, count) };
         self.free_block(slabs);
         self.cells = block;
@@ -236,13 +247,14 @@ impl Segment {
 
     fn free_block(&mut self, slabs: &mut SlabAllocator) {
         if let Some(block) = NonNull::new(self.cells) {
-            // SAFETY: the block was allocated with a size that leads to this capacity, and `self` forgets it.
+            // SAFETY: `allocate_cells` allocated the block from `slabs` with exactly `capacity * CELL_BYTES`
+            // bytes. Every caller overwrites `self.cells` next, so it is not used or freed again.
             unsafe { slabs.free(block.cast(), usize::from(self.capacity) * CELL_BYTES) };
         }
     }
 }
 
-/// By how many cells a segment of `count` grows at a time.
+/// Returns the number of cells by which a segment with `count` cells grows.
 fn growth_step(count: usize) -> usize {
     match count {
         0..=15 => 1,
@@ -253,7 +265,7 @@ fn growth_step(count: usize) -> usize {
     }
 }
 
-/// A block for at least `count` cells, and its capacity.
+/// Allocates a block for at least `count` cells and returns it with its capacity.
 fn allocate_cells(slabs: &mut SlabAllocator, count: usize) -> (*mut Cell, u16) {
     let wanted = count.next_multiple_of(growth_step(count));
     let capacity = SlabAllocator::usable_bytes(wanted * CELL_BYTES) / CELL_BYTES;
@@ -261,7 +273,8 @@ fn allocate_cells(slabs: &mut SlabAllocator, count: usize) -> (*mut Cell, u16) {
 }
 
 fn to_u16(count: usize) -> u16 {
-    // More would need 65 536 keys whose hashes agree in 24 bits: a quarter of an exabyte of them.
+    // Overflow would need 65,536 keys whose hashes share the top 24 bits, which takes about 2^40 keys in one
+    // table.
     u16::try_from(count).expect("a segment holds fewer than 65 536 cells")
 }
 
@@ -299,13 +312,15 @@ mod tests {
         let mut slabs = SlabAllocator::new();
         for count in 1..=SlabAllocator::usable_bytes(1) * 100 {
             let (block, capacity) = allocate_cells(&mut slabs, count);
-            // Only a segment that cannot be split has more, in blocks whose sizes lie further apart.
+            // Only a segment that cannot be split exceeds the maximum, and its size classes are further
+            // apart.
             let classes_step = 2 + count / if count <= SEGMENT_CELLS_MAX { 60 } else { 40 };
             assert!(
                 usize::from(capacity) <= count + growth_step(count) + classes_step,
                 "{capacity} for {count}"
             );
-            // SAFETY: allocated just now with this size.
+            // SAFETY: `allocate_cells` just allocated this block from `slabs` with this size, and it is not
+            // used again.
             unsafe { slabs.free(NonNull::new(block).unwrap().cast(), usize::from(capacity) * CELL_BYTES) };
         }
     }

@@ -1,4 +1,4 @@
-//! The keyspace as a whole: the databases, their memory, what happens to keys unasked.
+//! The `Keyspace` type: all databases and their memory, with expiry, eviction and lazy freeing.
 
 use super::database::Database;
 use super::database_mut::{DatabaseMut, copy_of};
@@ -20,80 +20,81 @@ use crate::collections::{Object, ObjectMut};
 use crate::evict::AccessClock;
 use crate::slot::SlotSet;
 
-/// What has been counted since the start, or since CONFIG RESETSTAT.
+/// Counters since startup or the last CONFIG RESETSTAT.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyspaceStats {
-    /// Look-ups by reading commands that found their key.
+    /// Lookups by read commands that found the key.
     pub hits: u64,
     pub misses: u64,
-    /// Keys that were removed because their time was over.
+    /// Keys removed because they expired.
     pub expired: u64,
-    /// How late they were.
+    /// Delay between the expiry time and the removal of those keys.
     pub expiry_lag: LagHistogram,
-    /// Fields of hashes that were removed because their time was over.
+    /// Hash fields removed because they expired.
     pub expired_fields: u64,
-    /// Keys that were removed to keep the memory limit.
+    /// Keys evicted to stay within the memory limit.
     pub evicted: u64,
-    /// Changes that commands made to the data.
+    /// Number of changes that commands have made to the data.
     pub dirty: u64,
-    /// Keys that were freed after they had been removed.
+    /// Keys that were freed lazily after their removal.
     pub freed_lazily: u64,
 }
 
 impl KeyspaceStats {
-    /// Count anew (CONFIG RESETSTAT); changes to the data are counted on, they are no statistics.
+    /// Resets the counters (CONFIG RESETSTAT). `dirty` is preserved because it is not just a statistic.
     pub fn reset(&mut self) {
         *self = Self { dirty: self.dirty, ..Self::default() };
     }
 }
 
-/// What happens to a key whose time is over when it is looked up.
+/// How a lookup treats an expired key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ExpiryMode {
-    /// It is removed.
+    /// The key is removed.
     #[default]
     Remove,
-    /// It is hidden and stays: a replica waits for its primary to remove it.
+    /// The key is reported as missing but kept: a replica waits for its primary to delete it.
     Hide,
-    /// It is there: a replica does what its primary says, which knows better.
+    /// The key is treated as live: a replica applies its primary's commands regardless of its own clock.
     Ignore,
 }
 
-/// All keys of a node. Belongs to one thread.
+/// All keys of a node. Used by one thread at a time.
 pub struct Keyspace {
     pub(super) hasher: KeyHasher,
     pub(super) databases: Databases,
-    /// Databases that were emptied lazily: tables that are still to be freed.
+    /// Tables of lazily flushed databases that still have to be freed.
     pub(super) doomed: Vec<EntryTable>,
     pub(super) store: Store,
     pub(super) defragmentation: Defragmentation,
     pub(super) protection: Protection,
     pub stats: KeyspaceStats,
-    /// What has happened since the caller last took it.
+    /// Side effects that the caller has not taken yet.
     pub effects: Effects,
     pub expiry_mode: ExpiryMode,
-    /// While clients are paused nothing is changed: what is over is hidden, and removed later.
+    /// Set while clients are paused: expired keys are hidden, and removed only after the pause.
     pub expiry_paused: bool,
-    /// Says what access bits mean; to be given the time once a turn.
+    /// Interprets access bits. Its time must be updated once per event-loop iteration.
     pub access_clock: AccessClock,
-    /// Numbers values for clients of memcached's protocol.
+    /// Generates CAS tokens for memcached clients.
     pub cas_clock: CasClock,
-    /// Databases that clients of that protocol want emptied later.
+    /// Delayed flushes requested by memcached clients.
     pub flushes: PlannedFlushes,
-    /// A time before which no key and no field of a hash expires.
+    /// Lower bound on the next expiry time of any key or hash field.
     pub(super) earliest_expiry_ms: i64,
-    /// Where active expiry goes on: database and slot.
+    /// The database and slot at which active expiry resumes.
     pub(super) expiry_position: (usize, usize),
-    /// The same for keys with deadlines of a replica's clients.
+    /// The database and key after which expiry of a replica's locally set TTLs resumes.
     pub(super) local_expiry_position: (usize, Option<Box<[u8]>>),
 }
 
-// SAFETY: all pointers lead into the keyspace's own slabs and to heap blocks that nothing else refers to. Large
-// values are behind `Arc`, which may be shared with other threads.
+// SAFETY: every raw pointer refers to the keyspace's own slabs or to heap blocks that it owns exclusively, so
+// they all move with it. The exception is large strings, which are shared through a thread-safe `Arc`.
 unsafe impl Send for Keyspace {}
 
 impl Keyspace {
-    /// A keyspace with this number of databases, all empty. `seeds` key the hash function and should be random.
+    /// Creates a keyspace with `databases` empty databases. `seeds` key the hash function and should be
+    /// random.
     pub fn new(seeds: [u64; 4], databases: usize) -> Self {
         Self {
             hasher: KeyHasher::new(seeds),
@@ -115,7 +116,8 @@ impl Keyspace {
         }
     }
 
-    /// An empty keyspace that can take this one's place: keys have the same hashes, what was counted goes on.
+    /// Returns an empty keyspace that can replace this one: it has the same hasher and carries over the
+    /// stats.
     pub fn empty_like(&self) -> Self {
         let mut empty = Self::new([0; 4], 1);
         empty.databases = self.databases.empty_like();
@@ -128,52 +130,53 @@ impl Keyspace {
         empty
     }
 
-    /// A key with its slot and its hash.
+    /// Computes the slot and hash of a key.
     #[inline]
     pub fn hash_key<'a>(&self, bytes: &'a [u8]) -> HashedKey<'a> {
         self.hasher.hash_key(bytes)
     }
 
-    /// The hash function, for other tables of this process.
+    /// Returns the hasher, for use by other tables in this process.
     pub fn hasher(&self) -> &KeyHasher {
         &self.hasher
     }
 
-    /// Number of databases that clients can select.
+    /// Returns the number of databases that clients can select.
     pub fn database_count(&self) -> usize {
         self.databases.count()
     }
 
-    /// The numbers of the databases that may have keys, in order.
+    /// Returns the numbers of the databases that may contain keys, in ascending order.
     pub fn database_numbers(&self) -> impl Iterator<Item = usize> + '_ {
         self.databases.numbers()
     }
 
-    /// Empty all databases at once; see [`clear`](Self::clear).
+    /// Flushes all databases; see [`clear`](Self::clear).
     pub fn clear_all(&mut self) {
         let numbers: Vec<usize> = self.databases.numbers().collect();
         numbers.into_iter().for_each(|number| self.clear(number));
     }
 
-    /// A database, to be read; `index` is below `database_count()`.
+    /// Returns a database for reading. `index` must be less than `database_count()`.
     #[inline]
     pub fn database(&self, index: usize) -> &Database {
         &self.databases[index]
     }
 
-    /// Look a key up and leave no trace at all: not even one whose time is over is removed.
+    /// Looks up a key with no side effects. An expired key is not removed, and is returned only if expiry is
+    /// ignored.
     pub fn glance(&self, db: usize, key: &HashedKey<'_>, now_ms: i64) -> Option<EntryRef<'_>> {
         let ignored = self.expiry_mode == ExpiryMode::Ignore;
         self.database(db).find(key).filter(|entry| ignored || !entry.is_expired(now_ms))
     }
 
-    /// What memcached's protocol keeps beside a value, as far as it counts.
+    /// Returns an entry's memcached metadata, without its CAS token if that has been invalidated.
     #[inline]
     pub fn item(&self, entry: &EntryRef<'_>) -> Item {
         self.cas_clock.counting(entry.item())
     }
 
-    /// A database, to be changed; `index` is below `database_count()`.
+    /// Returns a database for modification. `index` must be less than `database_count()`.
     #[inline]
     pub fn database_mut(&mut self, index: usize) -> DatabaseMut<'_> {
         DatabaseMut {
@@ -187,7 +190,7 @@ impl Keyspace {
         }
     }
 
-    /// The object that a key holds, to be changed; `None` if it holds none.
+    /// Returns the object at `key` for modification, or `None` if the key holds no object.
     #[inline]
     pub fn object_mut(&mut self, index: usize, key: &HashedKey<'_>) -> Option<ObjectMut<'_>> {
         let database = &mut self.databases[index];
@@ -196,59 +199,61 @@ impl Keyspace {
         Some(ObjectMut { object, slabs: &mut self.store.slabs, hasher: &self.hasher })
     }
 
-    /// Hide the keys of these slots, and of no others: they are not counted, listed, expired or evicted, and found by
-    /// name only. They are another shard's: on their way here, or to be removed.
+    /// Replaces the set of hidden slots. Hidden keys are not counted, listed, expired or evicted, and are
+    /// found only by name. They belong to another shard, and are either being imported or waiting to be
+    /// deleted.
     pub fn hide_slots(&mut self, slots: Option<&SlotSet>) {
         self.effects.newcomers = None;
         self.databases.iter_mut().for_each(|database| database.hide(slots));
         self.earliest_expiry_ms = i64::MIN;
     }
 
-    /// Exchange two databases.
+    /// Swaps two databases (SWAPDB).
     pub fn swap(&mut self, a: usize, b: usize) {
         self.effects.newcomers = None;
         self.databases.swap(a, b);
         if a != b {
-            // A second exchange brings back values that clients knew before the first.
+            // A second swap would bring back old values, whose CAS tokens must not match again.
             self.cas_clock.void_all();
         }
     }
 
-    /// Number of keys in all databases.
+    /// Returns the number of keys in all databases.
     pub fn total_len(&self) -> u64 {
         self.databases.iter().map(Database::len).sum()
     }
 
-    /// Number of keys with an expiry in all databases.
+    /// Returns the number of keys with a TTL in all databases.
     pub fn volatile_len(&self) -> u64 {
         self.databases.iter().map(Database::volatile_len).sum()
     }
 
-    /// Bytes of entries and tables that lie in slabs; what is larger is on the heap and counted there.
+    /// Returns the slab bytes allocated to entries and tables. Larger blocks are on the heap and counted
+    /// there.
     #[inline]
     pub fn slab_bytes(&self) -> u64 {
         self.store.slabs.allocated_bytes()
     }
 
-    /// Bytes of memory taken for slabs that are in use, empty places in them included.
+    /// Returns the total size of the slabs in use, including their free blocks.
     pub fn slab_resident_bytes(&self) -> u64 {
         self.store.slabs.slab_bytes()
     }
 
-    /// Give memory that is kept for the next use back to the system.
+    /// Returns cached free memory to the OS.
     pub fn release_unused_memory(&mut self) {
         self.store.slabs.release_unused();
         crate::memory::trim_heap();
     }
 
-    /// Bytes of memory in use, for `maxmemory`: the whole Rust heap and the slabs.
+    /// Returns the memory usage that `maxmemory` is based on: the whole Rust heap plus the slabs.
     #[inline]
     pub fn used_bytes(&self) -> u64 {
         crate::memory::heap_bytes() + self.slab_bytes()
     }
 
-    /// Move a key with its value to another database, where there must be no such key; false if there is none here,
-    /// or one there.
+    /// Moves a key to another database. Returns false if it does not exist in `from` or already exists in
+    /// `to`.
     pub fn move_key(&mut self, from: usize, to: usize, key: &HashedKey<'_>) -> bool {
         if from == to || self.databases[to].find(key).is_some() {
             return false;
@@ -261,8 +266,8 @@ impl Keyspace {
         true
     }
 
-    /// Store a copy of a value under another key in another database, in the place of what that held; false if there
-    /// is no such key.
+    /// Copies a value to a key in `to_db`, replacing any existing value. Returns false if the source key does
+    /// not exist.
     pub fn copy_key(
         &mut self,
         from_db: usize,
@@ -279,7 +284,7 @@ impl Keyspace {
         true
     }
 
-    /// Empty a database at once and leave the freeing to [`free_step`](Self::free_step).
+    /// Flushes a database immediately and leaves the freeing to [`free_step`](Self::free_step).
     pub fn clear_lazily(&mut self, index: usize) {
         if self.databases[index].has_no_tables() {
             return;
@@ -287,14 +292,14 @@ impl Keyspace {
         self.effects.usage.flushed();
         let db = self.databases[index].image_db;
         let tables = self.databases[index].take_tables().into_iter().filter(|table| table.len() > 0);
-        // What the image has not got yet it frees itself, as far as it comes.
+        // A snapshot in progress takes over the tables and frees each entry as it reaches it.
         match &mut self.store.image {
             Some(image) => tables.for_each(|table| image.take_over_table(db, table)),
             None => self.doomed.extend(tables),
         }
     }
 
-    /// Empty a database, now unless an image wants what is in it.
+    /// Flushes a database. Its keys are freed synchronously unless a snapshot is in progress.
     pub fn clear(&mut self, index: usize) {
         if self.has_image() {
             self.clear_lazily(index);
@@ -304,8 +309,8 @@ impl Keyspace {
         }
     }
 
-    /// Free up to `budget` entries of databases that were emptied lazily, or as many members of large collections whose
-    /// keys are gone; false when nothing is left.
+    /// Frees up to `budget` entries of lazily flushed databases, or members of deleted large collections.
+    /// Returns true if more remains.
     pub fn free_step(&mut self, budget: usize) -> bool {
         if self.store.has_doomed() {
             let before = self.store.doomed_len();
@@ -326,29 +331,30 @@ impl Keyspace {
         self.has_garbage()
     }
 
-    /// Free an object that is under no key; later if it is large.
+    /// Frees an object that is not stored under any key, lazily if it is large.
     pub fn dispose(&mut self, object: Object) {
         self.store.dispose(Box::new(object));
     }
 
-    /// Free a part that was cut off a collection: at once if it is small, else piece by piece.
+    /// Frees a part that was trimmed off a collection: immediately if it is small, otherwise incrementally.
     pub fn discard(&mut self, object: Object) {
         self.store.dispose(Box::new(object));
     }
 
-    /// Whether [`free_step`](Self::free_step) has something to do.
+    /// Whether [`free_step`](Self::free_step) has work to do.
     #[inline]
     pub fn has_garbage(&self) -> bool {
         self.store.has_doomed() || !self.doomed.is_empty()
     }
 
-    /// Keys and large collections that [`free_step`](Self::free_step) has still to free.
+    /// Returns the number of keys and large collections waiting to be freed, including flushed keys that a
+    /// snapshot still holds.
     pub fn garbage_len(&self) -> usize {
         let wanted = self.store.image.as_ref().map_or(0, |image| image.doomed_keys());
         self.store.doomed_len() + wanted + self.doomed.iter().map(EntryTable::len).sum::<usize>()
     }
 
-    /// Remove a key whose time is over.
+    /// Removes an expired key.
     pub(super) fn expire(&mut self, db: usize, key: &HashedKey<'_>, now_ms: i64) {
         let mut database = self.database_mut(db);
         if let Some(entry) = database.take(key) {
@@ -362,7 +368,7 @@ impl Keyspace {
         }
     }
 
-    /// Remove a key to make room; false if there is no such key, or it is protected.
+    /// Evicts a key. Returns false if it does not exist or is protected.
     pub fn evict(&mut self, db: usize, key: &HashedKey<'_>) -> bool {
         if self.is_protected(key.bytes) {
             return false;
@@ -383,7 +389,8 @@ impl Keyspace {
 impl Drop for Keyspace {
     fn drop(&mut self) {
         self.abort_image();
-        // Slabs go with their allocator, but large entries and values do not lie in them.
+        // Slabs are freed with their allocator, but large entries and values are on the heap and must be
+        // freed individually.
         for index in self.databases.numbers().collect::<Vec<_>>() {
             self.database_mut(index).clear();
         }

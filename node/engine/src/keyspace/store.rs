@@ -1,4 +1,4 @@
-//! Where entries and collections lie, and what waits there to be freed.
+//! The keyspace's allocator, snapshot state and lazy-free queue.
 
 use std::collections::VecDeque;
 
@@ -7,41 +7,42 @@ use super::image::Image;
 use crate::collections::Object;
 use crate::memory::SlabAllocator;
 
-/// A collection of up to this many members is freed at once with its key.
+/// Collections with at most this many members are freed synchronously.
 const FREED_AT_ONCE_MAX: usize = 64;
 
-/// The allocator of a keyspace's entries and collections, with the large collections whose keys are gone: those are
-/// freed piece by piece, so that removing ten million members delays no client.
+/// The allocator for a keyspace's entries and collections, with a queue of deleted large collections. Those
+/// are freed incrementally, so that deleting ten million members does not stall clients.
 #[derive(Default)]
 pub(super) struct Store {
     pub slabs: SlabAllocator,
-    /// That of entries which are new, and of those that are out of the last image.
+    /// The current epoch, which marks new entries and entries already written to the latest snapshot.
     pub epoch: Epoch,
-    /// Epochs that entries may have: those of images that were given up since one was complete, and the current one.
+    /// Number of epochs that entries may have: the current one, plus one for each snapshot aborted since the
+    /// last complete one.
     pub epochs_used: u64,
     pub image: Option<Box<Image>>,
     doomed: VecDeque<Box<Object>>,
 }
 
 impl Store {
-    /// Free an object, later if it is large.
+    /// Frees an object, lazily if it is large.
     pub fn dispose(&mut self, mut object: Box<Object>) {
         if object.len() > FREED_AT_ONCE_MAX || !object.free_step(&mut self.slabs, usize::MAX) {
             self.doomed.push_back(object);
         }
     }
 
-    /// Whether objects wait to be freed.
+    /// Whether any objects are waiting to be freed.
     pub fn has_doomed(&self) -> bool {
         !self.doomed.is_empty()
     }
 
-    /// Number of objects that wait to be freed.
+    /// Returns the number of objects waiting to be freed.
     pub fn doomed_len(&self) -> usize {
         self.doomed.len()
     }
 
-    /// Free up to `budget` members of what waits; true when nothing is left.
+    /// Frees up to `budget` members of the first queued object. Returns true if the queue is now empty.
     pub fn free_step(&mut self, budget: usize) -> bool {
         if let Some(object) = self.doomed.front_mut()
             && object.free_step(&mut self.slabs, budget)

@@ -1,13 +1,13 @@
 //! A hash table of cells that grows without ever moving more than one segment's cells.
 //!
-//! A small table is one [`Segment`]. A segment that is full becomes a directory of sixteen segments, chosen by the
-//! next four bits of the hash from its top, and each of those may become a directory in turn. So no operation on a
-//! table of any size costs more than a segment does, and there is no table-wide resizing to spread over requests.
+//! A small table is a single [`Segment`]. A full segment splits into a directory of 16 segments, indexed by
+//! the next four bits from the top of the hash, and each of those can split in turn. No operation therefore
+//! costs more than one on a single segment, and there is no table-wide rehashing.
 //!
-//! Cells have an order, by hash prefix and then by tag, that no insertion, removal or split changes: SCAN's cursor is
-//! a place in it. (A split sends cells of a later prefix but a smaller tag to later segments, where a scan meets them
-//! a second time, which SCAN allows. Segments are not merged, since that would do the opposite. A directory goes when
-//! it is empty, when there is nothing left that a scan could miss.)
+//! Cells are ordered by hash prefix and then by tag, and a SCAN cursor is a position in that order.
+//! Insertions, removals and splits never make a scan miss a cell. A split can move an already visited cell to
+//! a later segment, where it is visited again, which SCAN allows. Segments are never merged, because that
+//! could move cells behind the cursor. A directory is freed only when it is empty.
 
 mod due;
 mod node;
@@ -19,11 +19,11 @@ use super::segment::Segment;
 use crate::memory::SlabAllocator;
 use node::{FAN_OUT_BITS, Kind, LEVELS_MAX, Node, child_index};
 
-/// Cells of a segment that make the next insertion split it.
+/// Number of cells at which the next insertion splits a segment.
 pub const SEGMENT_CELLS_MAX: usize = 512;
 
-/// A hash table of cells, sixteen bytes while empty. What the cells point to belongs to the user of the table, who
-/// also owns the allocator and passes it in; a table that is dropped without [`Table::clear`] leaks its arrays.
+/// A hash table of cells, 16 bytes when empty. The caller owns the records that the cells point to, and
+/// passes in the allocator. Dropping a table without calling [`Table::clear`] leaks its arrays.
 pub struct Table(Node);
 
 const _: () = assert!(size_of::<Table>() == 16);
@@ -31,61 +31,63 @@ const _: () = assert!(size_of::<Table>() == 16);
 impl Table {
     pub const EMPTY: Table = Table(Node::Segment(Segment::EMPTY));
 
-    /// Number of cells.
+    /// Returns the number of cells.
     #[inline]
     pub fn len(&self) -> usize {
         self.0.count(Kind::All)
     }
 
-    /// Whether there is no cell.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Number of cells with the volatile flag.
+    /// Returns the number of cells with the volatile flag.
     #[inline]
     pub fn volatile_len(&self) -> usize {
         self.0.count(Kind::Volatile)
     }
 
-    /// Bytes of the table's arrays and directories, without what its cells point to.
+    /// Returns the memory used by the table's arrays and directories, excluding the records.
     pub fn memory_bytes(&self) -> usize {
         self.0.memory_bytes()
     }
 
-    /// The cell of this hash that `matches`.
+    /// Returns the cell that has the tag of `hash` and satisfies `matches`.
     #[inline]
     pub fn find(&self, hash: u64, matches: impl FnMut(Cell) -> bool) -> Option<Cell> {
         let segment = self.segment_of(hash);
         segment.position(hash, matches).map(|index| segment.cells()[index])
     }
 
-    /// The place at which a scan meets a cell of this hash, or would: it has passed it when it goes on from a later one.
+    /// Returns the scan position of `hash`, whether or not it is in the table. A scan has passed it once its
+    /// cursor is greater.
     pub fn place(&self, hash: u64) -> u64 {
         let (mut node, mut level) = (&self.0, 0);
         while let Some(directory) = node.directory() {
             node = &directory.children[child_index(hash, level)];
             level += 1;
         }
-        // Cells of one segment stand by their tags, whatever the bits between its prefix and them.
+        // Cells within a segment are ordered by tag only, so clear the bits between the segment's prefix and
+        // the tag.
         let below = ORDER_BITS - FAN_OUT_BITS * level;
         order_of(hash) >> below << below | u64::from(tag_of(hash))
     }
 
-    /// Where in memory a look-up of `hash` starts to read, for prefetching.
+    /// Returns the address at which a lookup of `hash` starts probing, for prefetching.
     #[inline]
     pub fn probe_address(&self, hash: u64) -> *const u8 {
         self.segment_of(hash).probe_address(hash)
     }
 
-    /// Start to load the cells that make way when one of `hash` is inserted.
+    /// Prefetches the cells that inserting `hash` will shift.
     #[inline]
     pub fn prefetch_room(&self, hash: u64) {
         self.segment_of(hash).prefetch_room(hash);
     }
 
-    /// Insert a cell, whose record must not be in the table. `rehash` gives the hash of a record in the table.
+    /// Inserts a cell whose record must not be in the table. `rehash` returns the hash of an existing record,
+    /// for splits.
     pub fn insert(&mut self, slabs: &mut SlabAllocator, hash: u64, cell: Cell, rehash: impl Fn(Cell) -> u64) {
         let mut node = &mut self.0;
         let mut level = 0;
@@ -97,7 +99,8 @@ impl Table {
                 node.split(slabs, level, &rehash);
             }
             if let Node::Directory(directory) = node {
-                // SAFETY: a node owns its directory, and the node is borrowed mutably.
+                // SAFETY: a directory node holds the only pointer to its live `Directory`, and the node is
+                // reached through `&mut self`, so the access is exclusive.
                 let directory = unsafe { directory.as_mut() };
                 directory.total += 1;
                 directory.volatile += u32::from(cell.is_volatile());
@@ -107,7 +110,7 @@ impl Table {
         }
     }
 
-    /// Take the cell of this hash that `matches` out.
+    /// Removes and returns the cell that has the tag of `hash` and satisfies `matches`.
     pub fn remove(
         &mut self,
         slabs: &mut SlabAllocator,
@@ -117,8 +120,8 @@ impl Table {
         self.0.remove(slabs, 0, hash, &mut matches)
     }
 
-    /// Replace the cell of this hash that `matches` by what `change` makes of it: another pointer or flag.
-    /// Returns the new cell.
+    /// Replaces the matching cell with the result of `change`, which may alter the pointer and flags but not
+    /// the tag. Returns the new cell.
     #[inline]
     pub fn update(
         &mut self,
@@ -139,56 +142,58 @@ impl Table {
         Some(new)
     }
 
-    /// Take some cell out.
+    /// Removes and returns an arbitrary cell.
     pub fn pop(&mut self, slabs: &mut SlabAllocator) -> Option<Cell> {
         self.0.pop(slabs)
     }
 
-    /// Free all arrays, after showing every cell to `visit`, which disposes of the record.
+    /// Calls `visit` on every cell so that it can free the record, and frees all arrays.
     pub fn clear(&mut self, slabs: &mut SlabAllocator, mut visit: impl FnMut(&mut SlabAllocator, Cell)) {
         self.0.clear(slabs, &mut visit);
     }
 
-    /// The cell at `rank` in the table's order, `rank < len()`; each is as likely as the next if `rank` is random.
+    /// Returns the cell at `rank` in table order, if `rank < len()`. A uniformly random rank gives a
+    /// uniformly random cell.
     pub fn nth(&self, rank: usize) -> Option<Cell> {
         let mut found = None;
         self.0.walk(&mut { rank }, Kind::All, &mut 1, &mut |cell| found = Some(cell));
         found
     }
 
-    /// Visit up to `left` cells in order, the first one at `rank`; `left` is lowered by their number.
+    /// Visits up to `left` cells in order, starting at `rank`, and subtracts the number visited from `left`.
     pub fn walk(&self, rank: usize, left: &mut usize, visit: &mut dyn FnMut(Cell)) {
         self.0.walk(&mut { rank }, Kind::All, left, visit);
     }
 
-    /// As `walk`, among the volatile cells.
+    /// Like `walk`, but only for volatile cells.
     pub fn walk_volatile(&self, rank: usize, left: &mut usize, visit: &mut dyn FnMut(Cell)) {
         self.0.walk(&mut { rank }, Kind::Volatile, left, visit);
     }
 
-    /// Visit cells in order from place `from` on until `budget` were visited and no other has the last one's tag.
-    /// `budget` is lowered by the number of cells visited.
+    /// Visits about `budget` cells in order, starting at position `from`, and subtracts the number visited
+    /// from `budget`. Cells with the same tag are always visited together.
     ///
-    /// Returns the place to go on from, or `None` when the end was reached. A cell that is in the table from a scan's
-    /// first call (`from` 0) to its last is visited at least once, whatever else is inserted and removed meanwhile.
+    /// Returns the position to resume from, or `None` at the end. A cell that is in the table from a scan's
+    /// first call (`from` is 0) to its last is visited at least once, regardless of other insertions and
+    /// removals.
     pub fn scan(&self, from: u64, budget: &mut usize, visit: &mut dyn FnMut(Cell)) -> Option<u64> {
         self.0.scan(0, 0, from, Kind::All, budget, visit)
     }
 
-    /// As `scan`, visiting volatile cells only; segments without any cost nothing of the budget.
+    /// Like `scan`, but only for volatile cells. Segments without any do not use up the budget.
     pub fn scan_volatile(&self, from: u64, budget: &mut usize, visit: &mut dyn FnMut(Cell)) -> Option<u64> {
         self.0.scan(0, 0, from, Kind::Volatile, budget, visit)
     }
 
-    /// Note that the record of a volatile cell of this hash expires at a Unix time in milliseconds: to be called for every
-    /// deadline that is set, once the cell is in the table, or [`due`](Self::due) does not find it.
+    /// Records that the volatile record with this hash expires at `expiry_ms` (Unix time). Call this whenever
+    /// an expiry is set, after the cell is inserted; otherwise [`due`](Self::due) will not find the record.
     #[inline]
     pub fn note_expiry(&mut self, hash: u64, expiry_ms: i64) {
         self.0.note_expiry(hash, expiry_ms);
     }
 
-    /// Visit up to `budget` volatile cells whose time, as `expiry_ms` reads it, is over, and return a time before which
-    /// none of the others expires. The caller removes what was visited.
+    /// Visits up to `budget` expired cells, using `expiry_ms` to read their expiry times. The caller must
+    /// remove them. Returns a lower bound on the expiry times of the remaining cells.
     pub fn due(
         &mut self,
         now_ms: i64,
@@ -199,7 +204,7 @@ impl Table {
         self.0.due(now_ms, &mut budget, &expiry_ms, &mut visit)
     }
 
-    /// Count one volatile cell more, or one less, in the directories above the segment of `hash`.
+    /// Increments or decrements the volatile count of each directory on the path to the segment of `hash`.
     fn adjust_volatile(&mut self, hash: u64, more: bool) {
         let mut node = &mut self.0;
         let mut level = 0;
@@ -218,7 +223,8 @@ impl Table {
             match node {
                 Node::Segment(segment) => return segment,
                 Node::Directory(directory) => {
-                    // SAFETY: a node owns its directory, and the node is borrowed mutably.
+                    // SAFETY: a directory node holds the only pointer to its live `Directory`, and the node
+                    // is reached through `&mut self`, so the access is exclusive.
                     node = unsafe { &mut directory.as_mut().children[child_index(hash, level)] };
                     level += 1;
                 }
@@ -234,7 +240,8 @@ impl Table {
             match node {
                 Node::Segment(segment) => return segment,
                 Node::Directory(directory) => {
-                    // SAFETY: a node owns its directory, and the node is borrowed.
+                    // SAFETY: a directory node owns its live `Directory`, and the node is reached through
+                    // `&self`, so the directory cannot be modified or freed during the borrow.
                     node = unsafe { &directory.as_ref().children[child_index(hash, level)] };
                     level += 1;
                 }

@@ -1,44 +1,44 @@
-//! A record of how some of the keys are used, for whoever wants to know what another policy would make of that.
+//! A log of accesses to a sample of the keys, which the eviction advisor replays to evaluate other policies.
 
 use std::collections::VecDeque;
 
-/// One key in so many is recorded, chosen by its hash.
+/// One in this many keys is sampled, selected by hash.
 pub const KEYS_PER_SAMPLE: u64 = 128;
-/// Bits that neither the tables nor the ghosts of evicted keys go by.
+/// Position of the hash bits used for sampling. Neither the tables nor the ghost queue use these bits.
 const SAMPLE_SHIFT: u32 = 13;
-/// No key has it.
+/// A selector that matches no key.
 const NONE: u64 = u64::MAX;
-/// Uses that are kept until they are taken; what comes then is not recorded.
+/// Maximum number of buffered events. Further events are dropped.
 const USES_MAX: usize = 8_192;
 
-/// What has happened to a key.
+/// The type of event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UseKind {
-    /// It was asked for, and found.
+    /// A read found the key.
     Hit,
     Miss,
-    /// It was given a value, for the first time or again.
+    /// The key was created. `Changed` is a write to an existing key.
     Created,
     Changed,
-    /// It was removed, or its time was over; not that it was evicted.
+    /// The key was deleted or expired. Evictions are not logged.
     Removed,
-    /// All keys of a database were.
+    /// A database was flushed.
     Flushed,
 }
 
-/// A use of a key.
+/// One logged access to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Use {
     pub hash: u64,
     pub kind: UseKind,
-    /// Whether it has an expiry.
+    /// Whether the key has a TTL.
     pub expires: bool,
 }
 
-/// The uses since they were last taken.
+/// A buffer of the events that have not been taken yet.
 #[derive(Debug)]
 pub struct Usage {
-    /// What the chosen bits of a hash have to be.
+    /// The value that a key's sampling bits must have, or `NONE` while logging is disabled.
     wanted: u64,
     uses: VecDeque<Use>,
 }
@@ -50,7 +50,7 @@ impl Default for Usage {
 }
 
 impl Usage {
-    /// Record uses from now on, or none.
+    /// Enables or disables logging.
     pub fn record(&mut self, wanted: bool) {
         if wanted == self.is_recorded() {
             return;
@@ -61,7 +61,7 @@ impl Usage {
         }
     }
 
-    /// Note a use, if its key is one of those that are recorded.
+    /// Logs an event if the key is in the sample.
     #[inline]
     pub(super) fn note(&mut self, hash: u64, kind: UseKind, expires: bool) {
         if (hash >> SAMPLE_SHIFT) % KEYS_PER_SAMPLE == self.wanted {
@@ -76,19 +76,19 @@ impl Usage {
         }
     }
 
-    /// Note that all keys of a database are gone.
+    /// Logs that a database was flushed.
     pub(super) fn flushed(&mut self) {
         if self.wanted != NONE {
             self.push(Use { hash: 0, kind: UseKind::Flushed, expires: false });
         }
     }
 
-    /// Whether uses are recorded.
+    /// Whether logging is enabled.
     pub fn is_recorded(&self) -> bool {
         self.wanted != NONE
     }
 
-    /// The first `count` uses that were not taken, or all.
+    /// Removes and returns up to `count` of the oldest events.
     pub fn take(&mut self, count: usize) -> Vec<Use> {
         let count = count.min(self.uses.len());
         self.uses.drain(..count).collect()

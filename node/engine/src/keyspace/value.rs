@@ -1,4 +1,4 @@
-//! The types in which values go into the keyspace and come out of it.
+//! Types for passing keys and values into and out of the keyspace.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use super::space::Keyspace;
 use crate::collections::Object;
 use crate::slot::SlotIndex;
 
-/// A key with the two hashes that find it, computed once a command.
+/// A key with its slot and table hash, computed once per command.
 #[derive(Clone, Copy, Debug)]
 pub struct HashedKey<'a> {
     pub bytes: &'a [u8],
@@ -14,7 +14,7 @@ pub struct HashedKey<'a> {
     pub hash: u64,
 }
 
-/// What a key holds, as TYPE names it.
+/// The type of a value, as reported by TYPE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ValueType {
@@ -27,7 +27,7 @@ pub enum ValueType {
 }
 
 impl ValueType {
-    /// The name that TYPE and SCAN have for it.
+    /// Returns the name that TYPE and SCAN use.
     pub fn name(self) -> &'static str {
         match self {
             Self::String => "string",
@@ -40,28 +40,29 @@ impl ValueType {
     }
 }
 
-/// A string as it lies in the keyspace.
+/// A borrowed string value.
 #[derive(Clone, Copy, Debug)]
 pub enum Value<'a> {
     /// A string that is a canonical 64-bit integer.
     Int(i64),
-    /// A string stored in its entry. `raw` when it has been modified in place (OBJECT ENCODING shows it).
+    /// A string stored inline in its entry. `raw` is set once it has been modified in place, which OBJECT
+    /// ENCODING reports.
     Bytes { bytes: &'a [u8], raw: bool },
-    /// A long string in an allocation of its own, shared with replies that are being sent.
+    /// A long string in a separate allocation, shared with replies that are being sent.
     Large(&'a Arc<Vec<u8>>),
 }
 
-/// A collection as it lies in the keyspace.
+/// A borrowed collection value.
 #[derive(Clone, Copy, Debug)]
 pub enum Collection<'a> {
-    /// Bytes in its entry, in the form that the type's module knows. `flag` is the type's own: which of two encodings
-    /// it has.
+    /// A small collection stored inline, in a format defined by its type's module. `flag` selects one of two
+    /// type-specific encodings.
     Packed { bytes: &'a [u8], flag: bool },
-    /// A structure.
+    /// A large collection stored as a separate data structure.
     Object(&'a Object),
 }
 
-/// A key holds a value of another type than the command is for.
+/// The error returned when a key holds a value of the wrong type for the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WrongType;
 
@@ -70,7 +71,7 @@ pub struct WrongType;
 pub enum NewValue<'a> {
     Int(i64),
     Bytes(&'a [u8]),
-    /// As `Bytes`, marked as modified in place.
+    /// Like `Bytes`, but marked as modified in place.
     Raw(&'a [u8]),
     Large(Arc<Vec<u8>>),
     /// A small collection; see [`Collection::Packed`]. Shorter than 64 KiB.
@@ -83,7 +84,7 @@ pub enum NewValue<'a> {
 }
 
 impl NewValue<'_> {
-    /// About how many bytes it takes.
+    /// Returns the approximate size of the value in bytes.
     pub fn len_bytes(&self) -> usize {
         match self {
             Self::Int(_) => 0,
@@ -93,7 +94,7 @@ impl NewValue<'_> {
         }
     }
 
-    /// Free a value that is not stored after all.
+    /// Frees a value that will not be stored after all.
     pub fn dispose(self, keyspace: &mut Keyspace) {
         if let Self::Object(object) = self {
             keyspace.dispose(*object);
@@ -101,7 +102,7 @@ impl NewValue<'_> {
     }
 }
 
-/// A change to a packed collection: `remove` bytes from `at` on give way to the pieces of `insert`.
+/// An edit to a packed collection: replaces `remove` bytes at offset `at` with the concatenation of `insert`.
 #[derive(Clone, Copy, Debug)]
 pub struct Splice<'a> {
     pub at: usize,
@@ -110,19 +111,19 @@ pub struct Splice<'a> {
 }
 
 impl Splice<'_> {
-    /// Bytes put in.
+    /// Returns the total length of the inserted pieces.
     #[inline]
     pub fn inserted_bytes(&self) -> usize {
         self.insert.iter().map(|piece| piece.len()).sum()
     }
 }
 
-/// What becomes of a key's expiry when its value is replaced.
+/// The expiry that a key gets when its value is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NewExpiry {
     /// The key does not expire.
     None,
-    /// The key keeps the expiry it has.
+    /// The key keeps its current expiry (KEEPTTL).
     Keep,
     /// The key expires at this Unix time in milliseconds.
     At(i64),

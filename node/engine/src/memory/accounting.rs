@@ -1,4 +1,4 @@
-//! How many bytes the process has allocated on the Rust heap, counted as they are allocated.
+//! Tracks the number of bytes that the process has allocated on the Rust heap.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,67 +7,74 @@ use super::slab_bytes;
 
 static HEAP_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// What the system allocator adds to a request (one size word), and the multiple it rounds the sum up to.
+/// The system allocator adds one size word to each request, and rounds the sum up to `CHUNK_ALIGN_BYTES`.
 const CHUNK_HEADER_BYTES: usize = 8;
 const CHUNK_ALIGN_BYTES: usize = 16;
 
-/// Bytes on the Rust heap now, with the system allocator's overhead. Slabs are not in it: see
-/// [`SlabAllocator::allocated_bytes`](super::SlabAllocator::allocated_bytes).
+/// Returns the bytes currently allocated on the Rust heap, including the system allocator's overhead. Slabs
+/// are excluded; see [`SlabAllocator::allocated_bytes`](super::SlabAllocator::allocated_bytes).
 pub fn heap_bytes() -> u64 {
     HEAP_BYTES.load(Ordering::Relaxed) as u64
 }
 
-/// Count blocks that came from slabs as heap: how many bytes the slabs had allocated before a change, and after it.
+/// Counts slab memory as heap memory. `before` and `after` are a slab allocator's allocated bytes around a
+/// change.
 pub(crate) fn count_heap_bytes(before: u64, after: u64) {
     HEAP_BYTES.fetch_add(after.wrapping_sub(before) as usize, Ordering::Relaxed);
 }
 
-/// Give unused memory of the heap back to the system.
+/// Returns unused heap memory to the OS.
 pub fn trim_heap() {
     slab_bytes::release_unused();
     #[cfg(target_env = "gnu")]
-    // SAFETY: the call has no preconditions and leaves what is allocated alone.
+    // SAFETY: `malloc_trim` has no preconditions and releases only free memory, so live allocations are
+    // unaffected.
     unsafe {
         libc::malloc_trim(0);
     }
 }
 
-/// The system allocator with a count of what it handed out; to be installed by `#[global_allocator]`.
+/// A wrapper around the system allocator that counts allocated bytes. Install it with `#[global_allocator]`.
 ///
-/// The counter is exact with any number of threads: small objects, which are the frequent ones, live in slabs and
-/// never come here, so an atomic addition (some 6 ns) a call costs less than a counter that may drift.
+/// The atomic counter is exact with any number of threads and costs about 6 ns per call. That is cheap
+/// enough, because the frequent small allocations come from slabs and bypass this allocator.
 pub struct CountingAllocator;
 
-/// The heap memory that an allocation of `size` bytes occupies.
+/// Returns the heap memory that an allocation of `size` bytes occupies.
 #[inline]
 pub(crate) fn chunk_bytes(size: usize) -> usize {
     (size + CHUNK_HEADER_BYTES).next_multiple_of(CHUNK_ALIGN_BYTES)
 }
 
-// SAFETY: every call is passed on unchanged to `System`; the counter has no influence on it.
+// SAFETY: every call is forwarded unchanged to `System`, which upholds the `GlobalAlloc` contract. Updating
+// the counter neither allocates nor unwinds.
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         HEAP_BYTES.fetch_add(chunk_bytes(layout.size()), Ordering::Relaxed);
-        // SAFETY: the caller keeps the contract of `GlobalAlloc::alloc`.
+        // SAFETY: `GlobalAlloc::alloc` requires the caller to pass a layout of non-zero size, and it is
+        // forwarded unchanged.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         HEAP_BYTES.fetch_add(chunk_bytes(layout.size()), Ordering::Relaxed);
-        // SAFETY: the caller keeps the contract of `GlobalAlloc::alloc_zeroed`.
+        // SAFETY: `GlobalAlloc::alloc_zeroed` requires the caller to pass a layout of non-zero size, and it
+        // is forwarded unchanged.
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         HEAP_BYTES.fetch_sub(chunk_bytes(layout.size()), Ordering::Relaxed);
-        // SAFETY: the caller keeps the contract of `GlobalAlloc::dealloc`.
+        // SAFETY: the caller guarantees that this allocator returned `pointer` for `layout`, and all of its
+        // blocks come from `System`.
         unsafe { System.dealloc(pointer, layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         HEAP_BYTES.fetch_add(chunk_bytes(new_size), Ordering::Relaxed);
         HEAP_BYTES.fetch_sub(chunk_bytes(layout.size()), Ordering::Relaxed);
-        // SAFETY: the caller keeps the contract of `GlobalAlloc::realloc`.
+        // SAFETY: the caller guarantees that this allocator returned `pointer` for `layout` and that
+        // `new_size` is non-zero and valid for the alignment. All of its blocks come from `System`.
         unsafe { System.realloc(pointer, layout, new_size) }
     }
 }

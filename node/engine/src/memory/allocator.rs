@@ -1,4 +1,4 @@
-//! The allocator of entries, of collections' parts and of tables' arrays.
+//! The slab allocator for entries, collection nodes and table arrays.
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
@@ -7,29 +7,30 @@ use super::classes::{MEDIUM_BYTES_MAX, Medium, SMALL_BYTES_MAX, Sizes, Small};
 use super::drain::Choice;
 use super::slab::Slabs;
 
-/// Every block is aligned to this.
+/// Alignment of every block.
 const BLOCK_ALIGN_BYTES: usize = 8;
 
-/// Allocates blocks of up to 32 KiB from slabs of equal blocks, larger ones from the system.
+/// Allocates blocks of up to 32 KiB from slabs with fixed size classes, and larger blocks from the system
+/// allocator.
 ///
-/// What is freed goes back to the system slab by slab, as soon as a slab is empty, and so in small portions. The system's
-/// own allocator would keep it as long as anything behind it is in use.
+/// Freed memory is returned to the OS one slab at a time, as soon as a slab is empty. The system allocator
+/// would retain it for as long as anything at a higher address is in use.
 ///
-/// A block carries no header: who frees it says how large it is. One allocator belongs to one engine and thread.
-/// Dropping it frees all blocks that came from slabs, but not the larger ones.
+/// Blocks have no header, so the caller passes the size to `free`. An allocator belongs to one engine and
+/// thread. Dropping it frees all slab blocks, but not the larger ones.
 pub struct SlabAllocator {
     small: Slabs<Small>,
     medium: Slabs<Medium>,
     relocation: Relocation,
 }
 
-/// What is moved out of slabs that are being emptied.
+/// The budget and counters for moving blocks out of draining slabs.
 #[derive(Default)]
 struct Relocation {
-    /// Bytes that may still be moved, and whether something was not for the lack of them.
+    /// Remaining budget in bytes. `was_cut` is set when a move is skipped because the budget is exhausted.
     left_bytes: usize,
     was_cut: bool,
-    /// Blocks that were moved since the start.
+    /// Total number of blocks moved.
     count: u64,
 }
 
@@ -40,13 +41,14 @@ impl Default for SlabAllocator {
 }
 
 impl SlabAllocator {
-    /// An allocator that has taken no memory yet.
+    /// Creates an allocator without allocating any memory.
     pub const fn new() -> Self {
         let relocation = Relocation { left_bytes: 0, was_cut: false, count: 0 };
         Self { small: Slabs::new(), medium: Slabs::new(), relocation }
     }
 
-    /// How many bytes a request for `size` bytes gets: requests with the same answer can share a block.
+    /// Returns the actual block size for a request of `size` bytes. Requests with the same result can use the
+    /// same block.
     #[inline]
     pub fn usable_bytes(size: usize) -> usize {
         if size <= SMALL_BYTES_MAX {
@@ -54,50 +56,52 @@ impl SlabAllocator {
         } else if size <= MEDIUM_BYTES_MAX {
             usize::from(Medium::class(Medium::class_of(size)).block_bytes)
         } else {
-            // The system allocator keeps one word of its own and rounds the sum up to two words.
+            // The system allocator adds a one-word header and rounds the total up to a multiple of two words.
             (size + 8).next_multiple_of(16) - 8
         }
     }
 
-    /// Bytes in blocks that are in use and came from slabs, without the larger blocks, which the heap counts.
+    /// Returns the total size of the live slab blocks. Larger blocks are excluded, because they are counted
+    /// as heap.
     #[inline]
     pub fn allocated_bytes(&self) -> u64 {
         self.small.allocated_bytes() + self.medium.allocated_bytes()
     }
 
-    /// Bytes of the slabs that hold at least one block.
+    /// Returns the total size of the slabs that hold at least one block.
     pub fn slab_bytes(&self) -> u64 {
         self.small.slab_bytes() + self.medium.slab_bytes()
     }
 
-    /// Bytes of these slabs that are in no block in use.
+    /// Returns the free bytes within the slabs that are in use.
     pub fn unused_bytes(&self) -> u64 {
         self.slab_bytes().saturating_sub(self.allocated_bytes())
     }
 
-    /// Give the memory of empty slabs back to the system.
+    /// Returns the memory of empty slabs to the OS.
     pub fn release_unused(&mut self) {
         self.small.release_unused();
         self.medium.release_unused();
     }
 
-    /// Begin to empty slabs that hold little, see [`drain`](super::drain).
+    /// Starts draining sparsely used slabs; see [`drain`](super::drain).
     pub fn begin_drain(&mut self, choice: Choice) {
         self.small.begin_drain(choice);
         self.medium.begin_drain(choice);
     }
 
-    /// Go on with the choice of slabs; true when it is made.
+    /// Continues selecting slabs to drain. Returns true when the selection is complete.
     pub fn choose_step(&mut self) -> bool {
         self.small.choose_step() && self.medium.choose_step()
     }
 
-    /// Let slabs that were not emptied take part again; true when all do.
+    /// Continues returning slabs that were not emptied to normal use. Returns true when done.
     pub fn end_step(&mut self) -> bool {
         self.small.end_step() && self.medium.end_step()
     }
 
-    /// Unused bytes that the last round could not give back: all of them if there was nothing to choose.
+    /// Returns the unused bytes that the last round could not reclaim. If it selected no slabs, this is all
+    /// unused bytes.
     pub fn left_bytes(&self) -> u64 {
         let (small, medium) = (self.small.outcome(), self.medium.outcome());
         if small.slabs + medium.slabs == 0 {
@@ -106,27 +110,27 @@ impl SlabAllocator {
         small.left_bytes + medium.left_bytes
     }
 
-    /// Let about so many bytes be moved from now on.
+    /// Resets the relocation budget to about `bytes`.
     pub fn allow_relocation(&mut self, bytes: usize) {
         (self.relocation.left_bytes, self.relocation.was_cut) = (bytes, false);
     }
 
-    /// Whether something was not moved since, as that was not enough.
+    /// Whether a move was skipped for lack of budget since the budget was last reset.
     #[inline]
     pub fn relocation_was_cut(&self) -> bool {
         self.relocation.was_cut
     }
 
-    /// Blocks that were moved since the start.
+    /// Returns the total number of blocks moved.
     pub fn relocated(&self) -> u64 {
         self.relocation.count
     }
 
-    /// Move a block, if it lies in a slab that is being emptied: `refer` gets its new address, while the old one is good
-    /// still. False if it stays where it is.
+    /// Moves a block if it is in a draining slab. `refer` is called with the new address while the old block
+    /// is still valid. Returns false if the block was not moved.
     ///
     /// # Safety
-    /// `block` came from this allocator and was not freed; `refer` gives the new address to all that refers to it.
+    /// `block` must be a live block from this allocator, and `refer` must update every pointer to it.
     #[inline]
     pub unsafe fn relocate(&mut self, block: NonNull<u8>, refer: impl FnOnce(NonNull<u8>)) -> bool {
         let is_small = self.small.is_in_drained(block);
@@ -137,7 +141,8 @@ impl SlabAllocator {
             self.relocation.was_cut = true;
             return false;
         }
-        // SAFETY: the caller's promise, and the block lies in a slab of that kind.
+        // SAFETY: the caller guarantees that `block` is live and that `refer` updates every pointer to it.
+        // The checks above show that it is in one of the slabs on which `relocate` is called.
         let bytes = unsafe {
             if is_small { self.small.relocate(block, refer) } else { self.medium.relocate(block, refer) }
         };
@@ -146,7 +151,7 @@ impl SlabAllocator {
         true
     }
 
-    /// A block of at least `size` bytes (at least one), aligned to eight, with undefined contents.
+    /// Allocates an uninitialised, 8-byte aligned block of at least `size` bytes. `size` must not be zero.
     #[inline]
     pub fn allocate(&mut self, size: usize) -> NonNull<u8> {
         debug_assert!(size > 0);
@@ -161,14 +166,16 @@ impl SlabAllocator {
         if size <= MEDIUM_BYTES_MAX { self.medium.allocate(size) } else { allocate_large(size) }
     }
 
-    /// Give a block back.
+    /// Frees a block.
     ///
     /// # Safety
-    /// `block` came from `allocate` of this allocator with a size of the same [`usable_bytes`](Self::usable_bytes),
-    /// has not been freed since, and is not used afterwards.
+    /// `block` must be a live block that this allocator returned for a size with the same
+    /// [`usable_bytes`](Self::usable_bytes) as `size`. It must not be used afterwards.
     #[inline]
     pub unsafe fn free(&mut self, block: NonNull<u8>, size: usize) {
-        // SAFETY: the caller's promise, passed on: equal sizes, and those that share a block, go the same way.
+        // SAFETY: the caller guarantees that `block` is live and was allocated here with the same usable
+        // size. Sizes with the same usable size take the same branch as in `allocate`, so the block returns
+        // to where it came from.
         unsafe {
             if size <= SMALL_BYTES_MAX {
                 self.small.free(block, size);
@@ -179,10 +186,11 @@ impl SlabAllocator {
     }
 
     /// # Safety
-    /// As [`SlabAllocator::free`].
+    /// The requirements of [`SlabAllocator::free`] apply, and `size` must exceed `SMALL_BYTES_MAX`.
     #[inline(never)]
     unsafe fn free_more(&mut self, block: NonNull<u8>, size: usize) {
-        // SAFETY: the caller's promise, passed on.
+        // SAFETY: `block` is live and was allocated here with the same usable size, so this branch matches
+        // the one that `allocate_more` took for it.
         unsafe {
             if size <= MEDIUM_BYTES_MAX {
                 self.medium.free(block, size);
@@ -193,7 +201,7 @@ impl SlabAllocator {
     }
 }
 
-/// All sizes that may share a block have the same layout.
+/// Returns the layout of a heap block. All sizes with the same usable size have the same layout.
 fn large_layout(size: usize) -> Layout {
     Layout::from_size_align(SlabAllocator::usable_bytes(size), BLOCK_ALIGN_BYTES)
         .expect("a block is smaller than the address space")
@@ -202,16 +210,17 @@ fn large_layout(size: usize) -> Layout {
 #[cold]
 fn allocate_large(size: usize) -> NonNull<u8> {
     let layout = large_layout(size);
-    // SAFETY: the layout's size is not zero.
+    // SAFETY: the size exceeds `MEDIUM_BYTES_MAX`, so the layout is not zero-sized.
     let block = unsafe { alloc(layout) };
     NonNull::new(block).unwrap_or_else(|| handle_alloc_error(layout))
 }
 
 /// # Safety
-/// As [`SlabAllocator::free`].
+/// The requirements of [`SlabAllocator::free`] apply, and `size` must exceed `MEDIUM_BYTES_MAX`.
 #[cold]
 unsafe fn free_large(block: NonNull<u8>, size: usize) {
-    // SAFETY: the block came from `allocate_large`.
+    // SAFETY: `block` is a live block from `allocate_large` with the same usable size, so `large_layout`
+    // returns the layout it was allocated with.
     unsafe { dealloc(block.as_ptr(), large_layout(size)) }
 }
 
@@ -229,7 +238,8 @@ mod tests {
         for round in 0..20_000usize {
             if blocks.len() > 500 || (round > 10_000 && !blocks.is_empty()) {
                 let (block, size, mark) = blocks.swap_remove(rng.below(blocks.len() as u64) as usize);
-                // SAFETY: the block has `size` bytes, all written below, and is forgotten.
+                // SAFETY: the block was allocated with `size` bytes and fully initialised. It was just
+                // removed from `blocks`, so it is freed only once.
                 unsafe {
                     assert!(
                         std::slice::from_raw_parts(block.as_ptr(), size).iter().all(|byte| *byte == mark)
@@ -240,13 +250,14 @@ mod tests {
                 let size = 1 + rng.below(if round % 2 == 0 { 3_000 } else { 50_000 }) as usize;
                 let block = slabs.allocate(size);
                 assert_eq!(block.as_ptr() as usize % BLOCK_ALIGN_BYTES, 0);
-                // SAFETY: the block has `size` bytes.
+                // SAFETY: the block was just allocated with `size` bytes.
                 unsafe { block.as_ptr().write_bytes(round as u8, size) };
                 blocks.push((block, size, round as u8));
             }
         }
         for (block, size, _) in blocks {
-            // SAFETY: as above.
+            // SAFETY: each remaining block is live, was allocated from `slabs` with `size`, and is freed only
+            // once.
             unsafe { slabs.free(block, size) };
         }
         assert_eq!(slabs.allocated_bytes(), 0);
@@ -257,7 +268,7 @@ mod tests {
         let mut slabs = SlabAllocator::new();
         let fill = |slabs: &mut SlabAllocator| {
             let block = slabs.allocate(8_000);
-            // SAFETY: the block has so many bytes.
+            // SAFETY: the block was just allocated with 8,000 bytes.
             unsafe { block.as_ptr().write_bytes(1, 8_000) };
             block
         };
@@ -265,12 +276,13 @@ mod tests {
         let last = fill(&mut slabs);
         let full_kb = resident_kb();
         for block in blocks {
-            // SAFETY: allocated above, and forgotten.
+            // SAFETY: `fill` allocated each block from `slabs` with this size, and the loop frees each one
+            // once.
             unsafe { slabs.free(block, 8_000) };
         }
         let given_back_kb = full_kb.saturating_sub(resident_kb());
         assert!(given_back_kb > 80_000, "{given_back_kb} kB");
-        // SAFETY: as above.
+        // SAFETY: `fill` allocated `last` from `slabs` with this size, and it has not been freed yet.
         unsafe { slabs.free(last, 8_000) };
     }
 }

@@ -1,10 +1,12 @@
 //! Size classes of the slab allocator.
 //!
-//! A class is the largest multiple of the smallest step of which a given number fits in a slab: what is left at a slab's
-//! end is given to its blocks, and a request wastes no more than the step to the next count. Small blocks have slabs of
-//! their own kind, in which there is a class for every multiple of eight bytes up to some 720; medium ones, up to 32 KiB,
-//! have larger slabs, since few of them would fit in a small one. Yet larger ones would have more classes, and each class
-//! that was ever used has a last slab that is partly empty.
+//! Each class is the largest multiple of the step size for which a given number of blocks fits in a slab. The
+//! space left at the end of a slab is thus spread over its blocks, and a request wastes at most the gap to
+//! the next class.
+//!
+//! Small blocks use small slabs, with a class for every multiple of 8 bytes up to about 720. Medium blocks,
+//! up to 32 KiB, use larger slabs because few would fit in a small one. Even larger slabs would need more
+//! classes, and every class that has been used keeps one partly empty slab.
 
 use std::ops::IndexMut;
 use std::ptr;
@@ -16,29 +18,29 @@ pub const SMALL_BYTES_MAX: usize = 2 << 10;
 /// The largest request that is served from any slabs.
 pub const MEDIUM_BYTES_MAX: usize = 32 << 10;
 
-/// One size class: the bytes of a block, and how many of them a slab holds.
+/// A size class: the block size and the number of blocks per slab.
 #[derive(Clone, Copy)]
 pub struct SizeClass {
     pub block_bytes: u16,
     pub blocks: u16,
 }
 
-/// Slabs of one size, and the blocks that are cut from them.
+/// A slab size and the size classes that it serves.
 pub trait Sizes {
-    /// Bytes of a slab, and its alignment.
+    /// Size and alignment of a slab.
     const SLAB_BYTES: usize;
-    /// Blocks are multiples of this, and so are their places in a slab.
+    /// Block sizes, and block offsets within a slab, are multiples of this.
     const STEP_BYTES: usize;
-    /// A list of slabs for each class.
+    /// An array with one slab list per class.
     type Lists: IndexMut<usize, Output = *mut Slab>;
     const EMPTY_LISTS: Self::Lists;
     /// Number of classes.
     const COUNT: usize;
 
-    /// The class of the smallest blocks that hold `size` bytes, which is one of the sizes served here.
+    /// Returns the smallest class that fits `size`, which must be in the range that this slab size serves.
     fn class_of(size: usize) -> usize;
 
-    /// A class by its number.
+    /// Returns the class with this index.
     fn class(number: usize) -> SizeClass;
 }
 
@@ -96,7 +98,7 @@ const fn class_bytes<S: Sizes>(size: usize) -> usize {
     S::SLAB_BYTES / blocks / S::STEP_BYTES * S::STEP_BYTES
 }
 
-/// Number of classes for sizes above `above`, up to `size_max`.
+/// Returns the number of classes for sizes greater than `above` and at most `size_max`.
 const fn count_classes<S: Sizes>(above: usize, size_max: usize) -> usize {
     let mut count = 0;
     let mut size = above + S::STEP_BYTES;
@@ -107,7 +109,7 @@ const fn count_classes<S: Sizes>(above: usize, size_max: usize) -> usize {
     count
 }
 
-/// The first `COUNT` classes for sizes above `above`, smallest first.
+/// Returns the first `COUNT` classes for sizes greater than `above`, smallest first.
 const fn classes<S: Sizes, const COUNT: usize>(above: usize) -> [SizeClass; COUNT] {
     let mut classes = [SizeClass { block_bytes: 0, blocks: 0 }; COUNT];
     let mut class = 0;
@@ -121,7 +123,7 @@ const fn classes<S: Sizes, const COUNT: usize>(above: usize) -> [SizeClass; COUN
     classes
 }
 
-/// The number of the smallest class that holds so many steps.
+/// Builds the lookup table from a size in steps to the smallest class that fits it.
 const fn by_size<S: Sizes, const STEPS: usize>(classes: &[SizeClass]) -> [u8; STEPS] {
     assert!(classes.len() <= 256);
     let mut table = [0u8; STEPS];

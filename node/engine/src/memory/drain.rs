@@ -1,8 +1,9 @@
-//! Emptying slabs that hold little, so that their memory goes back to the system.
+//! Drains sparsely used slabs so that their memory can be returned to the OS.
 //!
-//! In a round, slabs are counted by how full they are, and the emptiest are chosen: as many as there would be less if all
-//! others were full. Nothing new is allocated in those. Who knows where blocks lie has them moved, and a slab that is empty
-//! goes as any other does. What nobody has moved takes part again when the round ends.
+//! A round counts slabs by occupancy and selects the emptiest, as many as the remaining slabs can absorb. No
+//! new blocks are allocated in the selected slabs. The owners of their blocks relocate them, and each slab is
+//! released as usual once it is empty. Slabs that still hold blocks at the end of the round return to normal
+//! use.
 
 use std::ptr::{self, NonNull};
 
@@ -10,25 +11,25 @@ use super::classes::{SizeClass, Sizes};
 use super::region::{REGION_BYTES, Slab, slab_of};
 use super::slab::Slabs;
 
-/// Slabs are told apart by how full they are, in so many steps.
+/// Number of occupancy buckets.
 const FILLS: usize = 16;
-/// Regions whose slabs are looked at in a row.
+/// Regions processed per step.
 const REGIONS_PER_STEP: usize = 4;
-/// Address space that a set of slabs spans at most, in regions: a terabyte.
+/// Maximum address range that a `SlabSet` covers, in regions (1 TiB).
 const REGIONS_MAX: usize = 1 << 15;
 const WORD_BITS: usize = u64::BITS as usize;
 
-/// Which slabs are chosen.
+/// Determines which slabs are drained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Choice {
-    /// Those that are not needed once the others are full.
+    /// The emptiest slabs, as many as the remaining slabs can absorb.
     Emptiest,
-    /// All that have a free block, to have as much moved as there is.
+    /// Every slab with a free block, to move as many blocks as possible.
     All,
 }
 
-/// A set of slabs that is asked by address. It spans little more than the regions do, and is small enough for the
-/// processor's nearest caches.
+/// A bitmap of slabs, indexed by address. It covers little more than the mapped regions, so it fits in the
+/// inner CPU caches.
 #[derive(Default)]
 struct SlabSet {
     first_region: usize,
@@ -38,7 +39,7 @@ struct SlabSet {
 impl SlabSet {
     const EMPTY: Self = Self { first_region: 0, words: Vec::new() };
 
-    /// The word and the bit of an address, if the set spans it.
+    /// Returns the word index and bit mask for `address`, or `None` if it is outside the covered range.
     #[inline]
     fn place<S: Sizes>(&self, address: usize) -> Option<(usize, u64)> {
         let words_per_region = REGION_BYTES / S::SLAB_BYTES / WORD_BITS;
@@ -54,10 +55,10 @@ impl SlabSet {
     }
 }
 
-/// The slabs of a class with free blocks.
+/// Statistics of the partially filled slabs of one size class.
 #[derive(Clone, Copy, Default)]
 struct ClassCount {
-    /// By how full they are: their number, then how many of them are to be emptied.
+    /// Number of slabs per occupancy bucket. After the selection, the number still to be drained.
     slabs: [u32; FILLS],
     free_blocks: u64,
 }
@@ -72,23 +73,23 @@ enum Stage {
     Return,
 }
 
-/// The round that slabs are in.
+/// The state of a drain round.
 #[derive(Default)]
 pub(super) struct Drain {
     stage: Stage,
-    /// The region at which the stage goes on.
+    /// Index of the region at which the current stage resumes.
     region: usize,
     counts: Vec<ClassCount>,
     set: SlabSet,
     outcome: Outcome,
 }
 
-/// What came of the last round.
+/// The result of the last round.
 #[derive(Clone, Copy, Default)]
 pub struct Outcome {
-    /// Slabs that were chosen.
+    /// Number of slabs selected.
     pub slabs: usize,
-    /// Unused bytes of those that were not emptied.
+    /// Unused bytes in the selected slabs that were not emptied.
     pub left_bytes: u64,
 }
 
@@ -102,14 +103,14 @@ impl Drain {
     };
 }
 
-/// Whether a slab is being emptied: then it is its own neighbour, and in no list.
+/// Whether a slab is draining. Such a slab is in no list, and is marked by linking to itself.
 #[inline]
 fn is_drained(slab: &Slab) -> bool {
     ptr::eq(slab.next, slab)
 }
 
 impl<S: Sizes> Slabs<S> {
-    /// Begin a round.
+    /// Starts a drain round.
     pub fn begin_drain(&mut self, choice: Choice) {
         let numbers = || self.regions.iter().map(|region| region.address() / REGION_BYTES);
         let first_region = numbers().min().unwrap_or_default();
@@ -123,7 +124,7 @@ impl<S: Sizes> Slabs<S> {
         self.drain = Drain { stage, region: 0, counts, set, outcome: Outcome::default() };
     }
 
-    /// Go on with the choice of slabs; true when it is made.
+    /// Continues selecting slabs to drain. Returns true when the selection is complete.
     pub fn choose_step(&mut self) -> bool {
         match self.drain.stage {
             Stage::Count => {
@@ -143,7 +144,7 @@ impl<S: Sizes> Slabs<S> {
         }
     }
 
-    /// Let slabs that were not emptied take part again; true when all do, and the round is over.
+    /// Continues returning slabs that were not emptied to normal use. Returns true when the round is over.
     pub fn end_step(&mut self) -> bool {
         match self.drain.stage {
             Stage::Idle => return true,
@@ -157,23 +158,26 @@ impl<S: Sizes> Slabs<S> {
         !more
     }
 
-    /// What came of the round that has ended.
+    /// Returns the result of the last finished round.
     pub fn outcome(&self) -> Outcome {
         self.drain.outcome
     }
 
-    /// Whether a block, or whatever lies at this address, is in a slab that is being emptied.
+    /// Whether `block` is in a draining slab. Any address is allowed.
     #[inline]
     pub fn is_in_drained(&self, block: NonNull<u8>) -> bool {
         self.drain.set.contains::<S>(block.as_ptr() as usize)
     }
 
-    /// Copy a block into another slab, tell `refer` its new address, and free it; returns its size.
+    /// Copies a block to another slab, calls `refer` with the new address, and frees the old block. Returns
+    /// the block size.
     ///
     /// # Safety
-    /// As [`Slabs::free`]; `refer` gives the new address to all that refers to the block.
+    /// The requirements of [`Slabs::free`] apply, and `refer` must update every pointer to the block.
     pub unsafe fn relocate(&mut self, block: NonNull<u8>, refer: impl FnOnce(NonNull<u8>)) -> usize {
-        // SAFETY: the block came from a slab of ours, and both blocks are of its class.
+        // SAFETY: `block` is a live block of these slabs, so its descriptor is valid and gives its size.
+        // `new` is a distinct block of the same class. `refer` redirects all pointers before the old block is
+        // freed.
         unsafe {
             let class = usize::from(slab_of(block, S::SLAB_BYTES).as_ref().class);
             let size = usize::from(S::class(class).block_bytes);
@@ -185,7 +189,8 @@ impl<S: Sizes> Slabs<S> {
         }
     }
 
-    /// Show the slabs of the next regions to `visit`; false when all were shown, and from the first on again.
+    /// Calls `visit` on the slabs of the next few regions. After the last region, resets the position and
+    /// returns false.
     fn each_slab(&mut self, visit: impl Fn(&mut Self, &mut Slab)) -> bool {
         for _ in 0..REGIONS_PER_STEP {
             let Some(region) = self.regions.get(self.drain.region) else {
@@ -193,8 +198,9 @@ impl<S: Sizes> Slabs<S> {
                 return false;
             };
             for slab in region.slabs() {
-                // SAFETY: slabs of a region are described, and nothing else refers to a description while `self` is
-                // borrowed. Those that are in lists are changed through the pointers there, one at a time.
+                // SAFETY: `Region::slabs` yields only initialised descriptors, and `&mut self` rules out
+                // other references to them. `visit` modifies list neighbours only through raw pointers, and
+                // those are different slabs.
                 visit(self, unsafe { &mut *slab });
             }
             self.drain.region += 1;
@@ -243,7 +249,7 @@ impl<S: Sizes> Slabs<S> {
         }
     }
 
-    /// Forget a slab that is empty, if it was to be emptied; false if it was not.
+    /// Removes an emptied slab from the draining set. Returns false if it was not draining.
     pub(super) fn leave_drain(&mut self, slab: &Slab) -> bool {
         if !is_drained(slab) {
             return false;
@@ -255,7 +261,7 @@ impl<S: Sizes> Slabs<S> {
     }
 }
 
-/// How full a slab is, and how many blocks are free; `None` if it is empty, full or being emptied.
+/// Returns a slab's occupancy bucket and number of free blocks, or `None` if it is empty, full or draining.
 fn fill_of<S: Sizes>(slab: &Slab) -> Option<(usize, u64)> {
     let SizeClass { blocks, .. } = S::class(usize::from(slab.class));
     let is_partial = slab.live > 0 && slab.live < blocks && !is_drained(slab);

@@ -1,8 +1,10 @@
-//! The keeper: a process that has nothing but this process's memory, and so lets it end at once when it is killed.
+//! The memory holder: a helper process that shares this process's address space, so that a killed node's
+//! sockets close immediately.
 //!
-//! The system frees a killed process's memory before it closes its descriptors: for each gigabyte, sockets stay open for a
-//! tenth of a second in small pages, a tenth of that in huge ones, and so long nobody knows that it is dead. Memory that a
-//! second process has as well is not freed then, but when that one ends, which it does next.
+//! The kernel frees a killed process's memory before it closes its file descriptors. That keeps sockets open
+//! for about 100 ms per GB with normal pages, or 10 ms with huge pages, which delays failure detection.
+//! Memory that is shared with a second process is instead freed when that process exits, which the holder
+//! does right afterwards.
 
 use std::ffi::{c_int, c_long, c_uint, c_void};
 use std::mem::MaybeUninit;
@@ -13,25 +15,30 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::mm::{MapFlags, ProtFlags, mmap_anonymous, munmap};
 use rustix::process::{PidfdFlags, getpid, pidfd_open};
 
-/// The keeper's functions need a few hundred bytes; what is not touched is not there.
+/// Stack size of the holder. It needs only a few hundred bytes, and untouched pages use no memory.
 const STACK_BYTES: usize = 64 << 10;
 
-/// Start this process's keeper, and return its pid. It is a child of this process's parent, which collects its status.
+/// Starts the memory holder and returns its pid. It becomes a child of this process's parent, which reaps it.
 ///
 /// # Errors
-/// The system is too old (before Linux 5.9), forbids it, or has no process left: then all is as it was before.
+/// If the kernel is older than Linux 5.9, denies a system call or cannot create another process. Nothing is
+/// changed in that case.
 pub fn start_keeper() -> io::Result<i32> {
-    // Closes nothing: it only shows whether the keeper will be able to let go of this process's sockets.
+    // Closes nothing. This only checks that the holder will be able to close its copies of this process's
+    // sockets.
     close_range(c_uint::MAX, c_uint::MAX)?;
     let process = pidfd_open(getpid(), PidfdFlags::empty())?;
     let access = ProtFlags::READ | ProtFlags::WRITE;
-    // SAFETY: a fresh private mapping at an address of the system's choice touches nothing that exists.
+    // SAFETY: the address is null and `MAP_FIXED` is not set, so the kernel creates a new mapping that
+    // overlaps no existing memory.
     let stack = unsafe { mmap_anonymous(ptr::null_mut(), STACK_BYTES, access, MapFlags::PRIVATE) }?;
-    // It shares the memory, where handlers of signals are to run in this process alone, so it starts with all blocked.
+    // Signal handlers must not run in the holder, because it shares this process's memory. Start it with all
+    // signals blocked.
     let mut before = MaybeUninit::<libc::sigset_t>::uninit();
-    // SAFETY: both sets are ours, and written before they are read. `keep` does what the contract of `clone` with shared
-    // memory asks for, as is said there; its stack is a mapping of its own that is aligned to a page, grows down from its
-    // end, and is never unmapped once the keeper runs. It gets the descriptor as a number, so it refers to nothing here.
+    // SAFETY: both signal sets are locals that are initialised before they are read. `keep` is safe to run
+    // under `CLONE_VM`, because it only makes system calls and never allocates, locks or panics. Its stack is
+    // a dedicated, page-aligned mapping that grows down from the end and is never unmapped once the holder
+    // runs. The pidfd is passed by value, so the holder borrows nothing from this frame.
     let pid = unsafe {
         let mut all = MaybeUninit::<libc::sigset_t>::uninit();
         libc::sigfillset(all.as_mut_ptr());
@@ -48,20 +55,22 @@ pub fn start_keeper() -> io::Result<i32> {
         result
     };
     if pid.is_err() {
-        // SAFETY: the mapping was made above, with this size, and nobody runs on it.
+        // SAFETY: the stack was mapped above with this size, and `clone` failed, so no process is using it.
         let _ = unsafe { munmap(stack, STACK_BYTES) };
     }
     pid
 }
 
-/// All that the keeper does: let go of everything but the memory, and wait for the end of the process.
+/// The holder's entry point: closes all file descriptors except the pidfd, and waits for the node's process
+/// to exit.
 ///
-/// Thread-local storage is that of the thread that started it. So there are only system calls here, made in a way that
-/// leaves `errno` alone unless they fail, and nothing that allocates, locks or panics.
+/// It shares thread-local storage with the thread that started it. It therefore only makes system calls that
+/// leave `errno` unchanged on success, and must not allocate, lock or panic.
 extern "C" fn keep(process: *mut c_void) -> c_int {
     let process = process as usize as RawFd;
-    // SAFETY: the descriptors are this process's own copies, which nothing in it uses. The name is a C string.
-    // `exit_group` ends this process alone, without running what the other has registered for its end.
+    // SAFETY: without `CLONE_FILES`, the descriptors are the holder's own copies, and it uses only the pidfd,
+    // which stays open. The name is a NUL-terminated string. `exit_group` ends only the holder and does not
+    // run the node's exit handlers.
     unsafe {
         if process > 0 {
             let _ = close_range(0, process as c_uint - 1);
@@ -69,16 +78,17 @@ extern "C" fn keep(process: *mut c_void) -> c_int {
         let _ = close_range(process as c_uint + 1, c_uint::MAX);
         libc::syscall(libc::SYS_prctl, libc::PR_SET_NAME as c_long, c"memory-keeper".as_ptr());
         let process = BorrowedFd::borrow_raw(process);
-        // With all signals blocked, only the end ends this.
+        // All signals are blocked, so this returns only when the node exits.
         let _ = poll(&mut [PollFd::from_borrowed_fd(process, PollFlags::IN)], None);
         libc::syscall(libc::SYS_exit_group, 0 as c_long);
     }
     0
 }
 
-/// Close this process's descriptors from `first` to `last`, both included.
+/// Closes this process's file descriptors from `first` to `last`, inclusive.
 fn close_range(first: c_uint, last: c_uint) -> io::Result<()> {
-    // SAFETY: the callers have none that are in use in that range.
+    // SAFETY: the system call takes only integers, and callers pass only ranges that contain no descriptor in
+    // use.
     let status = unsafe { libc::syscall(libc::SYS_close_range, first, last, 0 as c_uint) };
     if status == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }

@@ -1,4 +1,4 @@
-//! Memory: the engine's own allocator, and the books of what is allocated.
+//! The engine's slab allocator and memory accounting.
 
 mod accounting;
 mod allocator;

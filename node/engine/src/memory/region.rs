@@ -1,70 +1,74 @@
-//! Regions: large stretches of address space that are cut into slabs.
+//! Regions: large memory mappings that are divided into slabs.
 //!
-//! A region is aligned to its own size and keeps the descriptions of all its slabs in its first slab. So the way from
-//! a block to its slab's description is arithmetic, and the descriptions of neighbouring slabs share cache lines; a
-//! header at every slab's start would put all of them into the same few sets of the cache.
+//! A region is aligned to its own size, and its first slab holds the descriptors of all its slabs. A block's
+//! descriptor is therefore found by address arithmetic, and adjacent descriptors share cache lines. Headers
+//! at the start of each slab would all map to the same few cache sets.
 
 use std::ptr::{self, NonNull};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
 
-/// Bytes of a region, and its alignment. Only what is touched becomes resident.
+/// Size and alignment of a region. Only pages that are touched become resident.
 pub const REGION_BYTES: usize = 32 << 20;
 
-/// No block: the end of a slab's list of free blocks.
+/// Sentinel that terminates a slab's free list.
 pub const NO_BLOCK: u16 = u16::MAX;
 
-/// The setting `huge-pages`. It is the process's, as some slabs are.
+/// The `huge-pages` setting. It is process-wide because some slabs are shared by the whole process.
 static HUGE_PAGES: AtomicBool = AtomicBool::new(true);
 
-/// Whether regions that are mapped from now on may have huge pages. Keys are reached sooner in those, but the command that
-/// touches one first waits until the system has all of it.
+/// Sets whether regions mapped from now on may use huge pages. They make key access faster, but the first
+/// command to touch one waits until the kernel has provided the whole page.
 pub fn use_huge_pages(wanted: bool) {
     HUGE_PAGES.store(wanted, Ordering::Relaxed);
 }
 
-/// What is known of one slab. Lies in the region's first slab.
+/// The descriptor of a slab, stored in the first slab of its region.
 #[repr(C, align(32))]
 pub struct Slab {
-    /// Neighbours in the list this slab is in: the slabs of its class with free blocks, or the empty ones.
+    /// Links in the list that contains this slab: the partial list of its class, or a list of empty slabs.
     pub next: *mut Slab,
     pub previous: *mut Slab,
     /// First byte of the slab.
     pub base: *mut u8,
-    /// The first free block, in steps of its class from `base`, or [`NO_BLOCK`]; its first two bytes name the next.
+    /// Head of the free list, as an offset from `base` in steps, or [`NO_BLOCK`]. The first two bytes of each
+    /// free block link to the next.
     pub free: u16,
-    /// Blocks that were ever handed out: what lies behind them is untouched and not resident.
+    /// Number of blocks that have ever been allocated. The memory after them is untouched and not resident.
     pub fresh: u16,
-    /// Blocks in use.
+    /// Number of blocks in use.
     pub live: u16,
-    /// The size class its blocks have.
+    /// Index of the slab's size class.
     pub class: u16,
 }
 
-/// A mapped region; its slabs are handed out one by one.
+/// A mapped region, from which slabs are taken one at a time.
 pub struct Region {
     base: NonNull<u8>,
     slabs_taken: usize,
 }
 
 impl Region {
-    /// Map a region. `None` when the system has no address space left.
+    /// Maps a new region, or returns `None` if the address space is exhausted.
     ///
-    /// All but an allocator's first are in huge pages, where the system has them and they are [wanted](use_huge_pages).
-    /// Those are freed in an eighth of the time, so that the next run of a node that was killed soon finds room for the
-    /// same data. A node with little data would only grow by them.
+    /// Every region except an allocator's first uses huge pages, if they are available and
+    /// [enabled](use_huge_pages). The kernel frees them about eight times faster, so a killed node's next
+    /// incarnation soon has memory for the same data. The first region is exempt because huge pages would
+    /// only inflate a node with little data.
     pub fn map(is_first: bool) -> Option<Region> {
         let spare = REGION_BYTES * 2;
         let flags = MapFlags::PRIVATE | MapFlags::NORESERVE;
-        // SAFETY: a fresh private mapping at an address of the system's choice touches nothing that exists.
+        // SAFETY: the address is null and `MAP_FIXED` is not set, so the kernel creates a new mapping that
+        // overlaps no existing memory.
         let mapped =
             unsafe { mmap_anonymous(ptr::null_mut(), spare, ProtFlags::READ | ProtFlags::WRITE, flags) };
         let start = mapped.ok()?.cast::<u8>();
         let before = start.align_offset(REGION_BYTES);
         let base = start.wrapping_add(before);
         let after = REGION_BYTES - before;
-        // SAFETY: both ends lie inside the mapping just made, outside the region that is kept, and hold no data.
+        // SAFETY: both ranges are page-aligned, unused parts of the mapping just created, and lie outside the
+        // aligned region that is kept.
         unsafe {
             if before > 0 {
                 munmap(start.cast(), before).ok()?;
@@ -77,31 +81,32 @@ impl Region {
         let huge = are_wanted && !is_first;
         if huge || !are_wanted {
             let advice = if huge { Advice::LinuxHugepage } else { Advice::LinuxNoHugepage };
-            // SAFETY: the region was just mapped, and how large its pages are changes nothing in it. A system without
-            // huge pages refuses, and serves in small ones.
+            // SAFETY: the range is the region just mapped, and this advice does not change its contents. A
+            // kernel without huge pages returns an error and uses normal pages.
             let _ = unsafe { madvise(base.cast(), REGION_BYTES, advice) };
         }
         let region = Region { base: NonNull::new(base)?, slabs_taken: 1 };
-        // Slab 0 holds the descriptions. Its own is what is known of the region.
-        // SAFETY: the region was just mapped, and nothing refers to it.
+        // Slab 0 holds the descriptors, and its own descriptor slot holds the region's header.
+        // SAFETY: `base` is aligned and writable, and nothing refers to the newly mapped region yet.
         unsafe {
             region.base.cast::<Summary>().write(Summary { slabs_in_use: 0, huge, in_small_pages: false })
         };
         Some(region)
     }
 
-    /// Where it begins.
+    /// Returns the start address of the region.
     pub fn address(&self) -> usize {
         self.base.as_ptr() as usize
     }
 
-    /// The descriptions of all slabs that were taken.
+    /// Returns the descriptors of all slabs taken so far.
     pub fn slabs(&self) -> impl Iterator<Item = *mut Slab> + use<> {
         let first = self.base.cast::<Slab>().as_ptr();
         (1..self.slabs_taken).map(move |index| first.wrapping_add(index))
     }
 
-    /// A slab of `slab_bytes` that was never used, or `None` when all have been taken; the same size each time.
+    /// Takes the next unused slab, or returns `None` if the region is exhausted. `slab_bytes` must be the
+    /// same on every call.
     pub fn take_slab(&mut self, slab_bytes: usize) -> Option<NonNull<Slab>> {
         assert!(size_of::<Slab>() * (REGION_BYTES / slab_bytes) <= slab_bytes);
         if self.slabs_taken == REGION_BYTES / slab_bytes {
@@ -109,8 +114,9 @@ impl Region {
         }
         let index = self.slabs_taken;
         self.slabs_taken += 1;
-        // SAFETY: `index` is below the number of slabs: description and slab both lie inside the region, the
-        // description is aligned (the region is) and nothing else refers to it, as each index is taken once.
+        // SAFETY: `index` is less than the number of slabs, so the slab is inside the region and, by the
+        // assertion above, its descriptor is inside slab 0. The descriptor is aligned because the region is.
+        // Each index is taken only once, so nothing else refers to it.
         unsafe {
             let slab = self.base.cast::<Slab>().add(index);
             slab.write(Slab {
@@ -129,90 +135,99 @@ impl Region {
 
 impl Drop for Region {
     fn drop(&mut self) {
-        // SAFETY: the region was mapped by `map` with this address and size; its owner uses none of it any more.
-        // Nothing can be done about a failure, which would only leak address space.
+        // SAFETY: `map` created this mapping with this address and size, and its owner no longer uses any
+        // block in it. A failure would only leak address space, so it is ignored.
         let _ = unsafe { munmap(self.base.as_ptr().cast(), REGION_BYTES) };
     }
 }
 
-/// What is known of a region, in the place of the description of its first slab.
+/// Per-region state, stored in the descriptor slot of slab 0.
 #[repr(C, align(32))]
 struct Summary {
     slabs_in_use: u32,
-    /// It was mapped in huge pages.
+    /// Whether the region was mapped with huge pages.
     huge: bool,
-    /// Defragmentation has given a part back since it was empty last: in a huge page that has lost a part, the system would bring it back
-    /// with the next use of the rest, or unasked.
+    /// Whether huge pages are disabled because defragmentation has released a slab since the region was last
+    /// empty. With huge pages, the kernel would make the released part resident again, on the next access to
+    /// the rest of the page or in the background.
     in_small_pages: bool,
 }
 
 const _: () = assert!(size_of::<Summary>() == size_of::<Slab>());
 
-/// The summary of the region that a slab lies in, and where that begins.
+/// Returns the header and base address of the region that contains `slab`.
 ///
 /// # Safety
-/// The slab lies in a mapped region, and nothing else refers to the summary during `'a`.
+/// `slab` must belong to a mapped region, and no other reference to that region's header may exist during
+/// `'a`.
 unsafe fn summary_of<'a>(slab: &Slab) -> (&'a mut Summary, *mut u8) {
     let base = slab.base.wrapping_sub(slab.base as usize & (REGION_BYTES - 1));
-    // SAFETY: the caller's promise; the region is aligned to its size.
+    // SAFETY: regions are aligned to their size, so `base` is the start of the slab's region, where
+    // `Region::map` wrote the header. The caller guarantees that the region is mapped and that the access is
+    // exclusive.
     (unsafe { &mut *base.cast() }, base)
 }
 
-/// Count a slab that is used from now on.
+/// Increments the region's count of slabs in use.
 ///
 /// # Safety
-/// It lies in a mapped region.
+/// `slab` must belong to a mapped region to which the caller has exclusive access.
 pub unsafe fn enter(slab: &Slab) {
-    // SAFETY: the caller's promise; regions belong to one thread, or are behind a lock.
+    // SAFETY: the caller guarantees that the region is mapped. Its allocator belongs to one thread or is
+    // behind a lock, and the reference ends with this statement, so it is exclusive.
     unsafe { summary_of(slab) }.0.slabs_in_use += 1;
 }
 
-/// Count a slab out that is empty. A region without any is used in pages as large as at first.
+/// Decrements the region's count of slabs in use. When it reaches zero, huge pages are re-enabled if the
+/// region originally had them.
 ///
 /// # Safety
-/// As [`enter`], which counted it.
+/// The requirements of [`enter`] apply, and it must have been called for this slab.
 pub unsafe fn leave(slab: &Slab) {
-    // SAFETY: as in `enter`.
+    // SAFETY: the caller guarantees exclusive access to a mapped region, and the reference does not outlive
+    // this function.
     let (summary, base) = unsafe { summary_of(slab) };
     summary.slabs_in_use -= 1;
     if summary.slabs_in_use == 0 && summary.in_small_pages && summary.huge {
         summary.in_small_pages = false;
-        // SAFETY: how large its pages are changes nothing in a mapping of ours.
+        // SAFETY: the range is exactly this mapped region, and the advice does not change its contents.
         let _ = unsafe { madvise(base.cast(), REGION_BYTES, Advice::LinuxHugepage) };
     }
 }
 
-/// Have the region of a slab that was emptied used in small pages, unless nothing is left in it.
+/// Disables huge pages for the region of a drained slab, unless the region is empty.
 ///
 /// # Safety
-/// As [`enter`].
+/// The requirements of [`enter`] apply.
 pub unsafe fn use_small_pages(slab: &Slab) {
-    // SAFETY: as in `enter`.
+    // SAFETY: the caller guarantees exclusive access to a mapped region, and the reference does not outlive
+    // this function.
     let (summary, base) = unsafe { summary_of(slab) };
     if !summary.in_small_pages && summary.slabs_in_use > 0 {
         summary.in_small_pages = true;
-        // SAFETY: as in `leave`.
+        // SAFETY: the range is exactly this mapped region, and the advice does not change its contents.
         let _ = unsafe { madvise(base.cast(), REGION_BYTES, Advice::LinuxNoHugepage) };
     }
 }
 
-/// The slab a block lies in.
+/// Returns the descriptor of the slab that contains `block`.
 ///
 /// # Safety
-/// `block` came from a slab of a mapped region, of `slab_bytes` each.
+/// `block` must be in a mapped region whose slabs are `slab_bytes` long.
 #[inline]
 pub unsafe fn slab_of(block: NonNull<u8>, slab_bytes: usize) -> NonNull<Slab> {
     let offset = block.as_ptr() as usize & (REGION_BYTES - 1);
-    // SAFETY: the region is aligned to its size, so this is its base, where the descriptions are, one for each slab.
+    // SAFETY: the region is aligned to its size, so subtracting `offset` gives its base. The descriptor array
+    // starts there and has one element per slab, so the index is in bounds.
     unsafe { block.sub(offset).cast::<Slab>().add(offset / slab_bytes) }
 }
 
-/// Give the memory of an empty slab back to the system; its address space stays.
+/// Returns the memory of an empty slab to the OS. Its address range stays mapped.
 ///
 /// # Safety
-/// No block of the slab is in use, and it has `slab_bytes`.
+/// The slab must have no live blocks and must be `slab_bytes` long.
 pub unsafe fn release_memory(slab: &mut Slab, slab_bytes: usize) {
-    // SAFETY: the slab is whole pages of our own mapping, and the caller says that nothing in it is needed.
-    // A failure leaves the memory resident, which is not wrong.
+    // SAFETY: the slab consists of whole pages of a mapped region, and the caller guarantees that it has no
+    // live blocks, so its contents can be discarded. A failure only leaves the memory resident.
     let _ = unsafe { madvise(slab.base.cast(), slab_bytes, Advice::LinuxDontNeed) };
 }

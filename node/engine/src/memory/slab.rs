@@ -1,4 +1,4 @@
-//! Slabs of equal blocks.
+//! Slabs: runs of equally sized blocks, each with its own free list.
 
 use std::alloc::{Layout, handle_alloc_error};
 use std::ptr::{self, NonNull};
@@ -7,14 +7,15 @@ use super::classes::{SizeClass, Sizes};
 use super::drain::Drain;
 use super::region::{self, NO_BLOCK, REGION_BYTES, Region, Slab, release_memory, slab_of};
 
-/// Bytes of empty slabs whose memory is kept for the next use; what becomes empty beyond them goes back to the system.
+/// Maximum total size of the empty slabs that stay resident for reuse. Any further empty slabs are returned
+/// to the OS.
 const WARM_BYTES_MAX: usize = 4 << 20;
 
-/// Slabs of one size, with blocks of the sizes that are cut from them. Dropping them frees all blocks.
+/// All slabs of one slab size, covering its size classes. Dropping this frees all blocks.
 pub struct Slabs<S: Sizes> {
-    /// By class: the slabs with free blocks; allocation takes from the first.
+    /// For each class, the list of slabs with free blocks. Allocation uses the first.
     partial: S::Lists,
-    /// Empty slabs with resident memory, and those without.
+    /// Lists of empty slabs: `warm` slabs are still resident, and `cold` slabs have been returned to the OS.
     warm: *mut Slab,
     warm_count: usize,
     cold: *mut Slab,
@@ -24,11 +25,12 @@ pub struct Slabs<S: Sizes> {
     pub(super) drain: Drain,
 }
 
-// SAFETY: all pointers lead into the allocator's own regions, which no other thread knows of.
+// SAFETY: every raw pointer refers to a region that this value owns exclusively, so all of the memory moves
+// with it to the other thread.
 unsafe impl<S: Sizes> Send for Slabs<S> {}
 
 impl<S: Sizes> Slabs<S> {
-    /// No slabs yet.
+    /// Creates an empty set of slabs.
     pub const fn new() -> Self {
         Self {
             partial: S::EMPTY_LISTS,
@@ -42,21 +44,22 @@ impl<S: Sizes> Slabs<S> {
         }
     }
 
-    /// Bytes in blocks that are in use.
+    /// Returns the total size of the live blocks.
     #[inline]
     pub fn allocated_bytes(&self) -> u64 {
         self.allocated_bytes
     }
 
-    /// Bytes of the slabs that hold at least one block.
+    /// Returns the total size of the slabs that hold at least one block.
     pub fn slab_bytes(&self) -> u64 {
         (self.slabs_in_use * S::SLAB_BYTES) as u64
     }
 
-    /// Give the memory of empty slabs back to the system.
+    /// Returns the memory of empty slabs to the OS.
     pub fn release_unused(&mut self) {
         while !self.warm.is_null() {
-            // SAFETY: slabs in the list of empty ones are mapped and described, and no block of them is in use.
+            // SAFETY: `warm` is non-null and points to the initialised descriptor of a mapped slab with no
+            // live blocks. `&mut self` makes the access exclusive.
             unsafe {
                 let slab = &mut *self.warm;
                 self.warm = slab.next;
@@ -68,7 +71,8 @@ impl<S: Sizes> Slabs<S> {
         self.warm_count = 0;
     }
 
-    /// A block of at least `size` bytes, which is one of the sizes served here, with undefined contents.
+    /// Allocates an uninitialised block of at least `size` bytes, which must be in the range that these slabs
+    /// serve.
     #[inline]
     pub fn allocate(&mut self, size: usize) -> NonNull<u8> {
         let class = S::class_of(size);
@@ -78,8 +82,9 @@ impl<S: Sizes> Slabs<S> {
         }
         let SizeClass { block_bytes, blocks } = S::class(class);
         self.allocated_bytes += u64::from(block_bytes);
-        // SAFETY: slabs in a `partial` list are mapped and described, have a free block, and nothing else holds a
-        // reference to the description while `self` is borrowed.
+        // SAFETY: a slab in a `partial` list is mapped, has an initialised descriptor, and has a free block,
+        // so `offset` is inside the slab. A block on the free list starts with the link that `free` wrote.
+        // `&mut self` makes the access to the descriptor exclusive.
         unsafe {
             let slab = &mut *slab;
             let offset = if slab.free == NO_BLOCK {
@@ -99,14 +104,16 @@ impl<S: Sizes> Slabs<S> {
         }
     }
 
-    /// Give a block back.
+    /// Frees a block.
     ///
     /// # Safety
-    /// `block` came from `allocate` of these slabs with a size of the same class, has not been freed since, and is not
+    /// `block` must be a live block that these slabs returned for a size of the same class. It must not be
     /// used afterwards.
     #[inline]
     pub unsafe fn free(&mut self, block: NonNull<u8>, size: usize) {
-        // SAFETY: the block came from a slab of ours, whose description nothing else refers to.
+        // SAFETY: the caller guarantees that `block` is a live block of these slabs, so its descriptor is
+        // valid, and `&mut self` makes the access exclusive. The block is aligned and no longer used, so its
+        // first two bytes can hold the free-list link.
         unsafe {
             let slab = slab_of(block, S::SLAB_BYTES).as_mut();
             let class = usize::from(slab.class);
@@ -129,21 +136,23 @@ impl<S: Sizes> Slabs<S> {
         }
     }
 
-    /// Put a slab that just got its first free block at the head of its class: being nearly full, it fills up again
-    /// first, while emptier ones, behind it, get the time to become empty.
+    /// Pushes a slab onto the front of its class's partial list. A slab that just got its first free block is
+    /// nearly full, so it is refilled first, which gives emptier slabs time to empty.
     pub(super) fn link_partial(&mut self, slab: &mut Slab) {
         let head = &mut self.partial[usize::from(slab.class)];
         slab.previous = ptr::null_mut();
         slab.next = *head;
         if !slab.next.is_null() {
-            // SAFETY: listed slabs are mapped and described, and `next` is not `slab`, which was in no list.
+            // SAFETY: `next` is the non-null former head of the list, so it is a valid descriptor. It does
+            // not alias `slab`, which was not in any list.
             unsafe { (*slab.next).previous = slab };
         }
         *head = slab;
     }
 
     pub(super) fn unlink_partial(&mut self, slab: &mut Slab) {
-        // SAFETY: the neighbours in a list are mapped, described and other slabs than this one.
+        // SAFETY: `slab` is in a partial list, so its non-null neighbours are valid descriptors that are
+        // distinct from it. `&mut self` rules out other references to them.
         unsafe {
             if slab.previous.is_null() {
                 self.partial[usize::from(slab.class)] = slab.next;
@@ -156,8 +165,8 @@ impl<S: Sizes> Slabs<S> {
         }
     }
 
-    /// Take an empty slab out of its class, unless it is the class's only one with free blocks: one block that comes
-    /// and goes should not take its slab to the pool and back every time.
+    /// Moves an empty slab to the pool of empty slabs, unless it is the only partial slab of its class. The
+    /// exception keeps repeated allocation and freeing of one block from cycling its slab through the pool.
     fn retire(&mut self, slab: &mut Slab) {
         let was_drained = self.leave_drain(slab);
         if !was_drained {
@@ -167,7 +176,8 @@ impl<S: Sizes> Slabs<S> {
             self.unlink_partial(slab);
         }
         self.slabs_in_use -= 1;
-        // SAFETY: the slab lies in a region of ours.
+        // SAFETY: the slab belongs to one of `self.regions`, which are mapped and exclusively borrowed, and
+        // `add_slab` called `region::enter` for it.
         unsafe {
             region::leave(slab);
             if was_drained {
@@ -179,7 +189,8 @@ impl<S: Sizes> Slabs<S> {
             self.warm = slab;
             self.warm_count += 1;
         } else {
-            // SAFETY: no block of the slab is in use.
+            // SAFETY: `retire` is called only for a slab without live blocks, and all slabs here are
+            // `S::SLAB_BYTES` long.
             unsafe { release_memory(slab, S::SLAB_BYTES) };
             slab.next = self.cold;
             self.cold = slab;
@@ -188,8 +199,8 @@ impl<S: Sizes> Slabs<S> {
 
     #[cold]
     fn add_slab(&mut self, class: usize) -> *mut Slab {
-        // SAFETY: slabs in the lists of empty ones, and those new from a region, are mapped and described, and nothing
-        // else refers to them.
+        // SAFETY: the non-null heads of `warm` and `cold`, and the result of `new_slab`, are initialised
+        // descriptors in mapped regions. `&mut self` rules out other references to them.
         let slab = unsafe {
             if !self.warm.is_null() {
                 let slab = &mut *self.warm;
@@ -209,7 +220,7 @@ impl<S: Sizes> Slabs<S> {
         slab.fresh = 0;
         slab.live = 0;
         self.slabs_in_use += 1;
-        // SAFETY: the slab lies in a region of ours.
+        // SAFETY: the slab belongs to one of `self.regions`, which are mapped and exclusively borrowed.
         unsafe { region::enter(slab) };
         self.link_partial(slab);
         slab

@@ -1,4 +1,5 @@
-//! Bytes in slabs that free themselves, for what has no allocator at hand.
+//! An owned byte buffer in slab memory that frees itself on drop, for code that has no allocator to pass
+//! around.
 
 use std::ops::{Deref, DerefMut};
 use std::ptr::{self, NonNull};
@@ -7,48 +8,52 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::SlabAllocator;
 use super::accounting::count_heap_bytes;
 
-/// One for the whole process. Taking a lock that nobody else wants costs less than copying what goes in.
+/// The process-wide allocator. Taking an uncontended lock costs less than copying the data.
 static SLABS: Mutex<SlabAllocator> = Mutex::new(SlabAllocator::new());
 
-/// The slabs that [`SlabBytes`] lie in. None may be made, dropped or moved while they are held.
+/// Locks the allocator behind [`SlabBytes`]. Creating, dropping or relocating a `SlabBytes` while the guard
+/// is held would deadlock.
 pub fn shared_slabs() -> MutexGuard<'static, SlabAllocator> {
     SLABS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Bytes whose number does not change. Like a boxed slice, but their memory goes back to the system slab by slab, whatever
-/// lies behind them is in use or not. They count as heap.
+/// A fixed-length byte buffer, like `Box<[u8]>`. Its memory is returned to the OS slab by slab, even if
+/// higher addresses are in use. It is counted as heap memory.
 #[derive(Debug)]
 pub struct SlabBytes {
     start: NonNull<u8>,
     len: usize,
 }
 
-// SAFETY: the bytes have one owner, and the allocator that they go back to is behind a lock.
+// SAFETY: the value owns its block exclusively, and the allocator is behind a mutex, so any thread can free
+// the block.
 unsafe impl Send for SlabBytes {}
-// SAFETY: a shared reference only reads.
+// SAFETY: there is no interior mutability, so a shared reference allows only reads.
 unsafe impl Sync for SlabBytes {}
 
 impl SlabBytes {
-    /// A copy of these bytes.
+    /// Creates a buffer with a copy of `bytes`.
     pub fn copy_of(bytes: &[u8]) -> Self {
         let mut slabs = shared_slabs();
         let before = slabs.allocated_bytes();
         let start = slabs.allocate(bytes.len().max(1));
         count_heap_bytes(before, slabs.allocated_bytes());
         drop(slabs);
-        // SAFETY: the block is new and has room for as many bytes.
+        // SAFETY: the block was just allocated with at least `bytes.len()` bytes, so it is large enough and
+        // cannot overlap `bytes`.
         unsafe { ptr::copy_nonoverlapping(bytes.as_ptr(), start.as_ptr(), bytes.len()) };
         Self { start, len: bytes.len() }
     }
 
-    /// Lie elsewhere from now on, if it is in a slab that is being emptied.
+    /// Moves the buffer if it is in a draining slab.
     pub fn relocate(&mut self) {
         let start = &mut self.start;
-        // SAFETY: the block came from this allocator, and nobody else refers to it.
+        // SAFETY: the block is live and came from the shared allocator. `self.start` is the only pointer to
+        // it, and the callback updates it.
         unsafe { shared_slabs().relocate(*start, |block| *start = block) };
     }
 
-    /// Bytes of memory allocated for them.
+    /// Returns the size of the underlying block.
     pub fn allocated_bytes(&self) -> usize {
         SlabAllocator::usable_bytes(self.len.max(1))
     }
@@ -59,14 +64,16 @@ impl Deref for SlabBytes {
 
     #[inline]
     fn deref(&self) -> &[u8] {
-        // SAFETY: so many bytes were written when the block was allocated, and it is freed with `self`.
+        // SAFETY: `copy_of` initialised `len` bytes at `start`. The slice borrows `self`, so the block is not
+        // moved or freed while it is in use.
         unsafe { std::slice::from_raw_parts(self.start.as_ptr(), self.len) }
     }
 }
 
 impl DerefMut for SlabBytes {
     fn deref_mut(&mut self) -> &mut [u8] {
-        // SAFETY: as above, and nobody else has the block.
+        // SAFETY: `copy_of` initialised `len` bytes at `start`. `self` owns the block and is borrowed
+        // mutably, so the access is exclusive.
         unsafe { std::slice::from_raw_parts_mut(self.start.as_ptr(), self.len) }
     }
 }
@@ -81,13 +88,14 @@ impl Drop for SlabBytes {
     fn drop(&mut self) {
         let mut slabs = shared_slabs();
         let before = slabs.allocated_bytes();
-        // SAFETY: the block came from this allocator with this size, and is forgotten.
+        // SAFETY: `copy_of` allocated the block from the shared allocator with this size, and it is not used
+        // after the drop.
         unsafe { slabs.free(self.start, self.len.max(1)) };
         count_heap_bytes(before, slabs.allocated_bytes());
     }
 }
 
-/// Give the memory of empty slabs back to the system.
+/// Returns the memory of empty shared slabs to the OS.
 pub fn release_unused() {
     shared_slabs().release_unused();
 }

@@ -1,4 +1,4 @@
-//! Tables of keys that clients watch or wait for, whether they exist or not.
+//! A map keyed by database and key name, for keys that clients watch or block on. The keys need not exist.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use super::{Hashed, Segmented};
 use crate::keyspace::HashedKey;
 use crate::slot::SlotIndex;
 
-/// A key of a database, with its hashes.
+/// An owned key name with its database, slot and hash.
 #[derive(Clone, Debug)]
 pub struct KeyName {
     pub db: usize,
@@ -16,17 +16,17 @@ pub struct KeyName {
 }
 
 impl KeyName {
-    /// The name of a key in database `db`.
+    /// Creates the name of `key` in database `db`.
     pub fn new(db: usize, key: &HashedKey<'_>) -> Self {
         Self { db, bytes: key.bytes.into(), slot: key.slot, hash: key.hash }
     }
 
-    /// The key, to be looked up.
+    /// Returns the key in the form used for lookups.
     pub fn hashed(&self) -> HashedKey<'_> {
         HashedKey { bytes: &self.bytes, slot: self.slot, hash: self.hash }
     }
 
-    /// Whether this is the name of `key` in `db`.
+    /// Whether this names `key` in database `db`.
     #[inline]
     pub fn is(&self, db: usize, key: &HashedKey<'_>) -> bool {
         self.db == db && *self.bytes == *key.bytes
@@ -39,7 +39,7 @@ impl<T> Hashed for (KeyName, T) {
     }
 }
 
-/// Values by key and database, found by the hash that commands have computed already.
+/// A map from database and key to `T` that reuses the hash that the command has already computed.
 #[derive(Debug)]
 pub struct KeyTable<T>(Segmented<(KeyName, T)>);
 
@@ -50,30 +50,30 @@ impl<T> Default for KeyTable<T> {
 }
 
 impl<T> KeyTable<T> {
-    /// Number of keys.
+    /// Returns the number of keys.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// True when there are none.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The value of a key.
+    /// Returns the value for `key`.
     #[inline]
     pub fn get(&self, db: usize, key: &HashedKey<'_>) -> Option<&T> {
         self.0.find(key.hash, |(name, _)| name.is(db, key)).map(|(_, value)| value)
     }
 
-    /// The value of a key, to be changed.
+    /// Returns the stored name and a mutable reference to the value for `key`.
     #[inline]
     pub fn get_mut(&mut self, db: usize, key: &HashedKey<'_>) -> Option<(&KeyName, &mut T)> {
         self.0.find_mut(key.hash, |(name, _)| name.is(db, key)).map(|(name, value)| (&*name, value))
     }
 
-    /// The value of a key, which is made if there is none; true with it if it was made.
+    /// Returns the stored name and the value for `key`, inserting the result of `make` if it is missing. The
+    /// flag is true if it was inserted.
     pub fn get_or_insert(
         &mut self,
         db: usize,
@@ -85,12 +85,12 @@ impl<T> KeyTable<T> {
         (name, value, made)
     }
 
-    /// Take a key out.
+    /// Removes `key` if it is present.
     pub fn remove(&mut self, db: usize, key: &HashedKey<'_>) {
         self.0.remove(key.hash, |(name, _)| name.is(db, key));
     }
 
-    /// All keys and values, the values to be changed.
+    /// Iterates over all keys and mutable values.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (&KeyName, &mut T)> {
         self.0.iter_mut().map(|(name, value)| (&*name, value))
     }

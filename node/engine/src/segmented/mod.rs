@@ -1,7 +1,8 @@
-//! Hash tables that grow by one segment at a time: no insertion moves more than one segment, however many there are.
+//! Hash tables that grow incrementally by linear hashing, so that no insertion moves more than one segment.
 //!
-//! An ordinary table moves everything when it is full, which takes long for a million entries. Here (linear hashing) the
-//! number of segments follows the number of entries one by one: a new segment takes over its share of a single other one.
+//! An ordinary table rehashes everything when it is full, which causes a long stall at a million entries.
+//! Here, segments are added one at a time as the table grows, and each new segment takes its entries from a
+//! single existing one.
 
 mod key_table;
 
@@ -10,12 +11,12 @@ pub use key_table::{KeyName, KeyTable};
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 
-/// Entries of a segment, on average: more, and a segment that is divided would hold others up.
+/// Target average number of entries per segment. Splitting a larger segment would stall other clients.
 const SEGMENT_LEN: usize = 1_024;
 
-/// Something that knows its hash.
+/// An entry that carries its own hash.
 pub trait Hashed {
-    /// A hash that is the same each time.
+    /// Returns the hash, which must be the same on every call.
     fn hash(&self) -> u64;
 }
 
@@ -25,7 +26,7 @@ impl Hashed for (u64, usize) {
     }
 }
 
-/// Entries by their hashes.
+/// A segmented hash table of entries that carry their own hashes.
 #[derive(Debug)]
 pub struct Segmented<T> {
     segments: Vec<HashTable<T>>,
@@ -39,49 +40,49 @@ impl<T> Default for Segmented<T> {
 }
 
 impl<T> Segmented<T> {
-    /// Number of entries.
+    /// Returns the number of entries.
     #[inline]
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// True when there are none.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Number of entries for which memory is allocated.
+    /// Returns the number of entries for which memory is allocated.
     pub fn capacity(&self) -> usize {
         self.segments.iter().map(HashTable::capacity).sum()
     }
 
-    /// All entries.
+    /// Iterates over all entries.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.segments.iter().flatten()
     }
 
-    /// All entries, to be changed.
+    /// Iterates mutably over all entries.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.segments.iter_mut().flatten()
     }
 }
 
 impl<T: Hashed> Segmented<T> {
-    /// The entry with this hash that `is_it` recognises.
+    /// Returns the entry that has this hash and satisfies `is_it`.
     #[inline]
     pub fn find(&self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<&T> {
         self.segments.get(place(hash, self.segments.len()))?.find(hash, is_it)
     }
 
-    /// The same, to be changed.
+    /// Like `find`, but returns a mutable reference.
     #[inline]
     pub fn find_mut(&mut self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<&mut T> {
         let place = place(hash, self.segments.len());
         self.segments.get_mut(place)?.find_mut(hash, is_it)
     }
 
-    /// The entry with this hash that `is_it` recognises, which is made if there is none; true with it if it was made.
+    /// Returns the entry that has this hash and satisfies `is_it`, inserting the result of `make` if there is
+    /// none. The flag is true if it was inserted.
     pub fn find_or_insert(
         &mut self,
         hash: u64,
@@ -101,7 +102,7 @@ impl<T: Hashed> Segmented<T> {
         }
     }
 
-    /// Take out the entry with this hash that `is_it` recognises.
+    /// Removes and returns the entry that has this hash and satisfies `is_it`.
     pub fn remove(&mut self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<T> {
         let place = place(hash, self.segments.len());
         let found = self.segments.get_mut(place)?.find_entry(hash, is_it).ok()?;
@@ -111,12 +112,13 @@ impl<T: Hashed> Segmented<T> {
         Some(removed)
     }
 
-    /// Take out an entry that a random number chooses.
+    /// Removes and returns an entry chosen by `random`.
     pub fn take_any(&mut self, random: u64) -> Option<T> {
         let count = self.segments.len();
         let from = random as usize % count.max(1);
         let segment = (from..count).chain(0..from).find(|index| !self.segments[*index].is_empty())?;
-        // The first one would be that which came last, again and again: the others lie behind it because they were spared.
+        // Pick a random index. Always taking the first entry would repeatedly remove the newest one, since
+        // the survivors accumulate after it.
         let mut before = (random >> 32) as usize % self.segments[segment].len();
         let is_it = |_: &mut T| {
             let found = before == 0;
@@ -129,7 +131,7 @@ impl<T: Hashed> Segmented<T> {
         taken
     }
 
-    /// Take out any entry.
+    /// Removes and returns an arbitrary entry.
     pub fn pop(&mut self) -> Option<T> {
         let popped = self.segments.last_mut()?.extract_if(|_| true).next()?;
         self.len -= 1;
@@ -142,7 +144,7 @@ impl<T: Hashed> Segmented<T> {
         let count = self.segments.len();
         let mut segment = HashTable::new();
         if count > 0 {
-            // What belongs to the new segment has been in that with the same number but for the highest bit.
+            // The new segment splits off from the segment that has the same index without its highest bit.
             let sharing = &mut self.segments[count - (1 << count.ilog2())];
             segment.reserve(sharing.len() / 2, T::hash);
             for entry in sharing.extract_if(|entry| place(entry.hash(), count + 1) == count) {
@@ -152,7 +154,8 @@ impl<T: Hashed> Segmented<T> {
         self.segments.push(segment);
     }
 
-    /// Give up empty segments at the end: what would belong to them belongs to others then. The first one stays.
+    /// Drops trailing empty segments, which merges their hash ranges back into earlier ones. The first
+    /// segment is always kept.
     fn drop_empty_segments(&mut self) {
         while self.segments.len() > 1 && self.segments.last().is_some_and(HashTable::is_empty) {
             self.segments.pop();
@@ -160,11 +163,11 @@ impl<T: Hashed> Segmented<T> {
     }
 }
 
-/// Which of `count` segments has the entries with this hash.
+/// Returns the index of the segment for `hash` in a table with `count` segments.
 #[inline]
 fn place(hash: u64, count: usize) -> usize {
     let mask = count.next_power_of_two() - 1;
-    // The segments' own tables use the lowest and the highest bits.
+    // Use the middle bits, because the inner tables use the lowest and highest bits.
     let place = (hash >> 32) as usize & mask;
     if place < count { place } else { place & (mask >> 1) }
 }
@@ -184,7 +187,7 @@ mod tests {
             assert!(table.find(*hash, is_it).is_none());
             assert!(table.find_or_insert(*hash, is_it, || (*hash, index)).1);
             assert!(!table.find_or_insert(*hash, is_it, || (*hash, index)).1);
-            // Those that came first have moved most often.
+            // The oldest entries have been moved most often.
             assert!(table.find(hashes[index / 2], |entry| entry.1 == index / 2).is_some());
         }
         assert_eq!((table.len(), table.iter().count()), (20_000, 20_000));

@@ -1,27 +1,28 @@
-//! What a database knows of its keys' deadlines.
+//! Per-database tracking of expiry times.
 
 use super::Database;
 use crate::keyspace::deadlines::NEVER_MS;
 use crate::keyspace::{EntryRef, HashedKey};
 use crate::slot::SlotIndex;
 
-/// What some of a database's keys with an expiry say of all.
+/// TTL statistics from a sample of a database's volatile keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TtlSample {
-    /// How many were looked at, and how many of these have expired.
+    /// Number of keys sampled. `expired` is the number of those that have expired.
     pub keys: u64,
     pub expired: u64,
-    /// Mean time to live of the others, in milliseconds.
+    /// Mean TTL of the sampled keys that have not expired.
     pub average_ms: u64,
 }
 
-/// A sample is keys from so many places, as those of one hash tag are neighbours; and so many from each.
+/// The sample is drawn from several positions, a few keys from each, because keys with the same hash tag are
+/// adjacent.
 const TTL_SAMPLE_PARTS: u64 = 16;
 const TTL_SAMPLE_PART_KEYS: usize = 8;
 
 impl Database {
-    /// How long keys with an expiry have still to live, by some of them. As long as these are there, they are the same
-    /// ones at each call.
+    /// Samples the remaining TTLs of volatile keys. The same keys are sampled on each call while the keyspace
+    /// is unchanged.
     pub fn sample_ttls(&self, now_ms: i64) -> TtlSample {
         let mut sample = TtlSample::default();
         let mut ttls_ms = 0;
@@ -39,7 +40,7 @@ impl Database {
         sample
     }
 
-    /// A key, which is in its table, expires at a Unix time in milliseconds.
+    /// Records that `key` expires at `expiry_ms` (Unix time). The key must already be in its table.
     #[inline]
     pub(in crate::keyspace) fn note_expiry(&mut self, key: &HashedKey<'_>, expiry_ms: i64) {
         self.deadlines.note(key.slot, expiry_ms);
@@ -48,17 +49,17 @@ impl Database {
         }
     }
 
-    /// A time before which no key and no field expires.
+    /// Returns a lower bound on the next expiry time of any key or hash field.
     pub(in crate::keyspace) fn earliest_expiry_ms(&self) -> i64 {
         self.deadlines.earliest_ms().min(self.field_deadlines.earliest_ms())
     }
 
-    /// The first slot from `from` on in which keys' time may be over.
+    /// Returns the first slot, starting at `from`, that may contain expired keys.
     pub(in crate::keyspace) fn next_due_slot(&mut self, from: usize, now_ms: i64) -> Option<SlotIndex> {
         self.deadlines.next_due(from, now_ms)
     }
 
-    /// Visit up to `max` keys of a slot whose time is over, for the caller to remove.
+    /// Visits up to `max` expired keys in `slot`. The caller must remove them.
     pub(in crate::keyspace) fn due(
         &mut self,
         slot: SlotIndex,
@@ -66,7 +67,7 @@ impl Database {
         max: usize,
         visit: impl FnMut(EntryRef<'_>),
     ) {
-        // Whoever sends hidden keys, or has them now, decides about them.
+        // Hidden keys are expired by the node that is migrating them here, or that now owns them.
         let earliest_ms = match self.tables.get_mut(slot.index()) {
             Some(table) if !self.hidden.as_ref().is_some_and(|hidden| hidden.contains(slot)) => {
                 table.due(now_ms, max, visit)

@@ -1,16 +1,16 @@
-//! Cells whose records' time is over. Each directory has, for each of its nodes, a time before which nothing in it
-//! expires, so that one key's end costs a look at one segment, however large the table is.
+//! Finds expired cells. Each directory stores a lower bound on the expiry times in each child, so expiring
+//! one key scans only one segment, however large the table is.
 
 use super::node::{Node, child_index};
 use crate::keyspace::cell::Cell;
 use crate::keyspace::deadlines::NEVER_MS;
 use crate::keyspace::segment::Segment;
 
-/// What is not known yet, and has to be looked at.
+/// The lower bound of a child that has to be scanned because its expiry times are unknown.
 const UNKNOWN_MS: i64 = i64::MIN;
 
 impl Node {
-    /// A record of this hash expires at a time.
+    /// Lowers the bounds on the path to `hash` to at most `expiry_ms`.
     pub(super) fn note_expiry(&mut self, hash: u64, expiry_ms: i64) {
         let (mut node, mut level) = (self, 0);
         while let Some(directory) = node.directory_mut() {
@@ -21,8 +21,8 @@ impl Node {
         }
     }
 
-    /// Visit up to `budget` volatile cells whose time, as `expiry_ms` reads it, is over at `now_ms`, and return a time
-    /// before which none of the others expires.
+    /// Visits up to `budget` cells that have expired at `now_ms`, using `expiry_ms` to read their expiry
+    /// times. Returns a lower bound on the expiry times of the remaining cells.
     pub(super) fn due(
         &mut self,
         now_ms: i64,
@@ -33,7 +33,8 @@ impl Node {
         let directory = match self {
             Node::Segment(segment) => return due_in_segment(segment, now_ms, budget, expiry_ms, visit),
             Node::Directory(directory) => {
-                // SAFETY: a node owns its directory, and the node is borrowed mutably.
+                // SAFETY: a directory node holds the only pointer to its live `Directory`, and `&mut self`
+                // makes the access exclusive.
                 unsafe { directory.as_mut() }
             }
         };
@@ -45,7 +46,7 @@ impl Node {
         directory.earliest_ms.into_iter().min().unwrap_or(NEVER_MS)
     }
 
-    /// What a node's parent knows of it when it has just been made.
+    /// Returns the initial lower bound for a segment created by a split.
     pub(super) fn earliest_unseen_ms(segment: &Segment) -> i64 {
         if segment.volatile_len() == 0 { NEVER_MS } else { UNKNOWN_MS }
     }
@@ -59,7 +60,7 @@ fn due_in_segment(
     visit: &mut impl FnMut(Cell),
 ) -> i64 {
     let mut earliest_ms = NEVER_MS;
-    // The records lie anywhere; as nothing here depends on what the last one said, the processor loads several at once.
+    // The records are scattered in memory, but the loads are independent, so the CPU overlaps them.
     for &cell in segment.cells().iter().filter(|cell| cell.is_volatile()) {
         let expiry_ms = expiry_ms(cell);
         if expiry_ms > now_ms {

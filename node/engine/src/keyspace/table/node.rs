@@ -1,4 +1,4 @@
-//! The nodes of a table: a segment, or a directory of sixteen nodes.
+//! The nodes of a table. Each is either a segment or a directory of 16 nodes.
 
 use std::ptr::NonNull;
 
@@ -7,61 +7,64 @@ use crate::keyspace::prefetch::prefetch;
 use crate::keyspace::segment::Segment;
 use crate::memory::SlabAllocator;
 
-/// Bits of hash that a directory consumes, and how many children that makes.
+/// Hash bits consumed per directory level, and the resulting number of children.
 pub(super) const FAN_OUT_BITS: u32 = 4;
 pub(super) const FAN_OUT: usize = 1 << FAN_OUT_BITS;
 
-/// Directories above one another; below them segments no longer split. 16^6 segments are more than memory holds.
+/// Maximum directory depth. Segments at this depth do not split; 16^6 full segments would not fit in memory
+/// anyway.
 pub(super) const LEVELS_MAX: u32 = 6;
 
 const TAG_BITS: u32 = 16;
 const _: () = assert!(ORDER_BITS == LEVELS_MAX * FAN_OUT_BITS + TAG_BITS);
 
-/// A part of a table.
+/// A subtree of a table.
 pub(super) enum Node {
     Segment(Segment),
     Directory(NonNull<Directory>),
 }
 
-/// Sixteen nodes with the sums of what is in them.
+/// An inner node: 16 children and their total cell counts.
 pub(super) struct Directory {
     pub(super) total: u32,
     pub(super) volatile: u32,
-    /// For each child, a time before which no volatile cell's record in it expires.
+    /// For each child, a lower bound on the expiry times of its records.
     pub(super) earliest_ms: [i64; FAN_OUT],
     pub(super) children: [Node; FAN_OUT],
 }
 
-/// What a table counts.
+/// Selects which cells to count or visit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     All,
     Volatile,
 }
 
-/// Which child of a directory at `level` a hash belongs to.
+/// Returns the index of the child that `hash` belongs to in a directory at `level`.
 #[inline]
 pub(super) fn child_index(hash: u64, level: u32) -> usize {
     (hash >> (64 - FAN_OUT_BITS * (level + 1))) as usize % FAN_OUT
 }
 
 impl Node {
-    /// The directory, if this is one.
+    /// Returns the directory, or `None` for a segment.
     #[inline]
     pub(super) fn directory(&self) -> Option<&Directory> {
         match self {
             Node::Segment(_) => None,
-            // SAFETY: a node owns its directory, and the node is borrowed.
+            // SAFETY: a directory node owns its live `Directory`, and the result borrows `self`, so the
+            // directory cannot be modified or freed in the meantime.
             Node::Directory(directory) => Some(unsafe { directory.as_ref() }),
         }
     }
 
-    /// The directory, if this is one, to be changed.
+    /// Returns the directory for modification, or `None` for a segment.
     #[inline]
     pub(super) fn directory_mut(&mut self) -> Option<&mut Directory> {
         match self {
             Node::Segment(_) => None,
-            // SAFETY: a node owns its directory, and the node is borrowed mutably.
+            // SAFETY: a directory node holds the only pointer to its live `Directory`, and the result borrows
+            // `self` mutably.
             Node::Directory(directory) => Some(unsafe { directory.as_mut() }),
         }
     }
@@ -85,13 +88,14 @@ impl Node {
         }
     }
 
-    /// Turn a full segment into a directory. The cells keep their order, so every child is filled from its start.
+    /// Splits a full segment into a directory. The cells are distributed in order, so each child is already
+    /// sorted.
     #[cold]
     pub(super) fn split(&mut self, slabs: &mut SlabAllocator, level: u32, rehash: &impl Fn(Cell) -> u64) {
         let Node::Segment(segment) = self else { return };
         let mut parts: [Vec<Cell>; FAN_OUT] = Default::default();
         for &cell in segment.cells() {
-            // The records' hashes follow: reading all of their cache lines at once hides most of the wait.
+            // Rehashing reads every record, so prefetch them all first to overlap the cache misses.
             prefetch(cell.pointer().as_ptr());
         }
         for &cell in segment.cells() {
@@ -106,18 +110,21 @@ impl Node {
         };
         segment.clear(slabs);
         let block = slabs.allocate(size_of::<Directory>()).cast::<Directory>();
-        // SAFETY: the block is new, large enough, and aligned to eight as a directory is.
+        // SAFETY: the block was just allocated with the size of a `Directory`, and slab blocks are 8-byte
+        // aligned, as `Directory` requires.
         unsafe { block.write(directory) };
         *self = Node::Directory(block);
     }
 
-    /// Replace a directory in which nothing is left by an empty segment.
+    /// Replaces an empty directory with an empty segment.
     fn collapse_if_empty(&mut self, slabs: &mut SlabAllocator) {
         let Node::Directory(block) = *self else { return };
         if self.count(Kind::All) == 0 {
-            // All children are empty segments, which own nothing: an emptied child has collapsed before its parent.
+            // All children are empty segments, which own no memory, because a child collapses before its
+            // parent does.
             *self = Node::Segment(Segment::EMPTY);
-            // SAFETY: the block was allocated with this size, and the node has just forgotten it.
+            // SAFETY: `split` allocated the block from `slabs` with this size, and the only pointer to it was
+            // just overwritten.
             unsafe { slabs.free(block.cast(), size_of::<Directory>()) };
         }
     }
@@ -187,7 +194,7 @@ impl Directory {
         }
     }
 
-    /// Count a cell out that was removed below.
+    /// Updates the counts for a cell that was removed from a child.
     fn forget(&mut self, cell: Cell) {
         self.total -= 1;
         self.volatile -= u32::from(cell.is_volatile());

@@ -1,25 +1,26 @@
-//! Going through a table segment by segment, to have cells and arrays lie elsewhere.
+//! Defragments a table one segment at a time, by moving its records, arrays and directories.
 
 use super::Table;
 use super::node::{FAN_OUT, FAN_OUT_BITS, Node};
 use crate::keyspace::cell::{Cell, ORDER_BITS};
 use crate::memory::SlabAllocator;
 
-/// Moves a cell's record, if it is to be moved, and returns the cell with its address.
+/// A callback that moves a cell's record if necessary and returns the updated cell.
 pub type Relocate<'a> = &'a mut dyn FnMut(&mut SlabAllocator, Cell) -> Cell;
 
 impl Table {
-    /// Show the cells of the segment at place `from` to `relocate`, and move the segment's own array and the directories above
-    /// it out of slabs that are being emptied. Returns the place of the next segment, or `None` behind the last.
+    /// Calls `relocate` on each cell of the segment at position `from`, and moves the segment's array and its
+    /// parent directories out of draining slabs. Returns the position of the next segment, or `None` after
+    /// the last.
     ///
-    /// Order and flags of the cells stay as they are.
+    /// The order and flags of the cells are preserved.
     pub fn relocate(&mut self, slabs: &mut SlabAllocator, from: u64, relocate: Relocate<'_>) -> Option<u64> {
         self.0.relocate(slabs, 0, 0, from, relocate)
     }
 }
 
 impl Node {
-    /// `prefix` as for [`Node::scan`].
+    /// `prefix` has the same meaning as in [`Node::scan`].
     fn relocate(
         &mut self,
         slabs: &mut SlabAllocator,
@@ -33,7 +34,8 @@ impl Node {
             return None;
         }
         if let Node::Directory(directory) = self {
-            // SAFETY: the directory is a live block, which only this node refers to.
+            // SAFETY: the directory is a live block from `slabs`. This node holds the only pointer to it, and
+            // the callback updates that pointer.
             unsafe { slabs.relocate(directory.cast(), |block| *directory = block.cast()) };
         }
         let shift = ORDER_BITS - FAN_OUT_BITS * (level + 1);

@@ -1,11 +1,12 @@
-//! Cells in the table's order: some from a rank on, or from a place that a cursor holds.
+//! Iterates over cells in table order, starting at a rank or at a cursor position.
 
 use super::node::{FAN_OUT, FAN_OUT_BITS, Kind, Node};
 use crate::keyspace::cell::{Cell, ORDER_BITS};
 use crate::keyspace::segment::Segment;
 
 impl Node {
-    /// Visit up to `left` cells from the one at `rank` on; both are lowered by what was passed and visited.
+    /// Skips `rank` cells and visits up to `left`. Both are decremented by the number of cells skipped and
+    /// visited.
     pub(super) fn walk(&self, rank: &mut usize, kind: Kind, left: &mut usize, visit: &mut dyn FnMut(Cell)) {
         let count = self.count(kind);
         if *rank >= count || *left == 0 {
@@ -29,7 +30,8 @@ impl Node {
         }
     }
 
-    /// `prefix` is the upper part of the order, up to this node's level, in place.
+    /// Scans this subtree. `prefix` is the position at which the node starts: the hash bits consumed so far,
+    /// with the lower bits zero.
     pub(super) fn scan(
         &self,
         level: u32,
@@ -47,7 +49,7 @@ impl Node {
             Node::Directory(_) => &self.directory()?.children,
         };
         let shift = ORDER_BITS - FAN_OUT_BITS * (level + 1);
-        // `from` lies in this node, so in one of the children, or at the start of the first.
+        // `from` is within this node's range, so its bits at this level select the first child to scan.
         let first = (from >> shift) as usize % FAN_OUT;
         for (index, child) in children.iter().enumerate().skip(first) {
             let child_prefix = prefix | (index as u64) << shift;
@@ -72,11 +74,12 @@ fn scan_segment(
     budget: &mut usize,
     visit: &mut dyn FnMut(Cell),
 ) -> Option<u64> {
-    // Prefixes of child segments that this segment does not have (any more) may stand above the tag.
+    // Use only the tag. The higher bits may hold the prefix of child segments that do not exist, or no longer
+    // do.
     let first = segment.lower_bound(from as u16);
     let mut last_tag = None;
     for &cell in &segment.cells()[first..] {
-        // Equal tags have no order, so they are not divided between calls.
+        // Cells with equal tags have no defined order, so they must be visited in the same call.
         if *budget == 0 && last_tag != Some(cell.tag()) {
             return Some(prefix | u64::from(cell.tag()));
         }
