@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_time_is_right_when_the_clock_has_wrapped() {
+    fn idle_time_is_correct_after_clock_wraparound() {
         let mut clock = AccessClock::new(1);
         clock.set_time(u64::from(LRU_CLOCK_MASK) * 1_000);
         let bits = clock.initial(0, &KeyHasher::new([0; 4]).hash_key(b"k"), &NewValue::Int(0), false);
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn counter_grows_with_the_logarithm_of_uses() {
+    fn lfu_counter_grows_logarithmically() {
         let mut clock = lfu(10, 1);
         let mut bits = clock.initial(0, &KeyHasher::new([0; 4]).hash_key(b"k"), &NewValue::Int(0), false);
         assert_eq!(clock.frequency(bits), 5);
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn counter_decays_by_one_each_decay_time() {
+    fn lfu_counter_decrements_once_per_decay_period() {
         let mut clock = lfu(10, 2);
         clock.set_time(65_530 * MINUTE_MS);
         let bits = clock.bits_with_frequency(10);

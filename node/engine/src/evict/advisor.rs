@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn recorded_keys_that_are_less_popular_than_all_do_not_speak_against_other_policies() {
+    fn baseline_shadow_corrects_for_unpopular_sampled_keys() {
         // No sampled key is requested twice, while the real cache has a hit rate of 40%.
         let (mut advisor, mut rng) = (Advisor::default(), Rng::from_seed(1));
         let (mut hits, mut misses) = (0, 0);
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn an_estimate_is_near_what_another_policy_then_brings() {
+    fn estimate_is_close_to_measured_hit_rate_of_other_policy() {
         let mut advisor = Advisor::default();
         let (_, stats) = run(Policy::AllKeysLru, 10_000, Some(&mut advisor));
         let estimates = advisor.estimates(stats.hits, stats.misses);
@@ -246,6 +246,6 @@ mod tests {
         let other = estimates.iter().find(|estimate| estimate.policy == Policy::AllKeysS3Fifo).unwrap();
         let (measured, _) = run(other.policy, 10_000, None);
         // At this cache size, each shadow holds only about 80 keys.
-        assert!((measured - other.hit_percent).abs() < 5.0, "{other:?}, not {measured}");
+        assert!((measured - other.hit_percent).abs() < 5.0, "estimated {other:?}, but measured {measured}");
     }
 }

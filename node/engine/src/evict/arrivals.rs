@@ -44,7 +44,8 @@ impl Arrival {
 
     /// Returns the key's slot and hash, with an empty name.
     fn key(self) -> HashedKey<'static> {
-        let slot = SlotIndex::new((self.0 >> DB_BITS) as u16 % SLOT_COUNT).expect("it is below their number");
+        let slot = SlotIndex::new((self.0 >> DB_BITS) as u16 % SLOT_COUNT)
+            .expect("the slot is reduced modulo SLOT_COUNT");
         HashedKey { bytes: b"", slot, hash: self.0 & HASH_MASK }
     }
 }
@@ -96,7 +97,7 @@ impl Arrivals {
         if self.pieces.back().is_none_or(|piece| piece.len() == PIECE) {
             self.pieces.push_back(Vec::with_capacity(PIECE));
         }
-        self.pieces.back_mut().expect("there is one now").push(Arrival::new(db, key));
+        self.pieces.back_mut().expect("the queue has a chunk with free space").push(Arrival::new(db, key));
         self.len += 1;
         // Only evictions set the length, and none occurs while small keys fill the space of one large value.
         self.length += usize::from(self.freed_bytes > 0);
@@ -204,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_leave_in_the_order_in_which_they_came_but_for_those_that_are_gone() {
+    fn keys_are_dequeued_in_insertion_order_skipping_deleted_keys() {
         let mut node = node_with_queue(200);
         for index in 0..300 {
             node.run(&format!("SELECT {}", index % 3));
@@ -217,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_may_not_be_evicted_are_passed_over() {
+    fn unevictable_keys_are_skipped() {
         let mut node = node_with_queue(2);
         for name in ["arriving", "lasting", "expiring", "new", "newer"] {
             node.run(&format!("SET {name} v EX 100"));
@@ -230,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_that_nobody_takes_from_keeps_its_length_and_one_without_a_length_ends() {
+    fn unconsumed_queue_stays_bounded_and_drains_at_length_zero() {
         let key = HashedKey { bytes: b"", slot: SlotIndex::new(7).unwrap(), hash: u64::MAX };
         let mut arrivals = Arrivals::default();
         for (length, pieces_max) in [(0, 0), (8_000, 145), (800, 18), (0, 1)] {

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_are_known_once_and_the_oldest_forgotten() {
+    fn recent_hashes_are_found_once_and_old_ones_are_dropped() {
         let mut ghosts = Ghosts::default();
         assert_eq!(ghosts.take(7, 0), None);
         ghosts.resize(10_000);
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_of_another_size_knows_the_newest_still() {
+    fn recent_hashes_survive_a_resize() {
         let mut ghosts = Ghosts::default();
         ghosts.resize(1_000);
         hashes(2, 500).for_each(|hash| ghosts.insert(hash, 0, 0));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn uses_are_halved_when_an_epoch_ends() {
+    fn access_counts_are_halved_each_epoch() {
         let mut ghosts = Ghosts::default();
         ghosts.resize(1);
         ghosts.insert(1 << 40, 200, u16::MAX);

@@ -42,7 +42,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn keys_that_may_not_go_are_counted_and_one_large_one_does_not_stand_for_many() {
+    fn unevictable_bytes_estimate_is_not_skewed_by_one_large_key() {
         let mut node = Node::alone();
         let value = "v".repeat(1_000);
         for index in 0..20 {

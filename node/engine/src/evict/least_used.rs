@@ -127,7 +127,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_key_that_leaves_the_window_stays_only_if_it_is_used_more_than_another() {
+    fn key_leaving_the_window_is_admitted_only_if_more_frequent_than_the_victim() {
         let mut node = Node::alone();
         node.run("CONFIG SET maxmemory-policy allkeys-wtinylfu");
         let core = &mut node.core;

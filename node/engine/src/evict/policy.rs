@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_policy_is_found_by_its_name_in_any_case() {
+    fn policy_lookup_by_name_is_case_insensitive() {
         for policy in Policy::ALL {
             assert_eq!(Policy::from_name(policy.name()), Some(policy));
             assert_eq!(Policy::from_name(&policy.to_string().to_uppercase()), Some(policy));

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pool_keeps_the_best_of_all_that_were_offered_and_gives_the_best_first() {
+    fn pool_retains_highest_scores_and_pops_them_in_descending_order() {
         let mut pool = EvictionPool::default();
         for index in 0..100u64 {
             let score = index * 37 % 100;

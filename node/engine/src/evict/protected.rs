@@ -22,7 +22,10 @@ impl Protected {
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         let words = split_words(text.as_bytes()).ok_or("Unbalanced quotes in configuration line")?;
         if has_bare_comma(text) {
-            return Err("blanks separate patterns, as in \"rq:* bull:*\"; a comma in a key is written [,]");
+            return Err(
+                "separate patterns with spaces, as in \"rq:* bull:*\"; to match a comma in a key, write \
+                 [,]",
+            );
         }
         let patterns = words.iter().map(|word| Pattern::new(word)).collect();
         Ok(Self { patterns, text: text.trim().to_owned() })
@@ -73,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_are_words_as_redis_reads_them() {
+    fn patterns_are_split_like_redis_config_arguments() {
         let protected = Protected::parse(" celery* \"two words\" job:?? ").unwrap();
         assert_eq!(protected.to_string(), "celery* \"two words\" job:??");
         for (key, is_protected) in
@@ -87,9 +90,9 @@ mod tests {
     }
 
     #[test]
-    fn a_comma_is_refused_unless_it_is_surely_a_part_of_keys() {
+    fn comma_is_rejected_unless_escaped_or_in_brackets() {
         for text in ["bull:*,rq:*", "a, b", "[a],b", "[a,b", "[],b", "[a][b,c"] {
-            assert!(Protected::parse(text).unwrap_err().starts_with("blanks separate"), "{text}");
+            assert!(Protected::parse(text).unwrap_err().starts_with("separate patterns"), "{text}");
         }
         assert!(has_bare_comma(&format!("{},", "[".repeat(5_000_000))));
         for text in ["a[,]b", "a\\,b"] {

@@ -135,7 +135,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn keys_that_nobody_uses_go_in_the_order_in_which_they_came() {
+    fn unaccessed_keys_are_evicted_in_insertion_order() {
         let mut node = Node::alone();
         node.run("CONFIG SET maxmemory-policy allkeys-s3fifo");
         let core = &mut node.core;
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn new_keys_stay_for_their_time_although_all_others_are_used() {
+    fn new_keys_survive_probation_even_if_all_other_keys_are_hot() {
         let mut node = Node::alone();
         node.run("CONFIG SET maxmemory-policy allkeys-s3fifo");
         for index in 0..5_000 {

@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_that_is_used_twice_moves_on_and_another_leaves_a_ghost() {
+    fn key_accessed_twice_is_promoted_and_unaccessed_key_leaves_a_ghost() {
         let mut queues = S3Fifo::default();
         queues.begin(5 * SMALL_PART, 0, &mut Influx::default());
         let (mut used, unused) = (queues.admit(1, true), queues.admit(2, true));
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn uses_are_counted_up_to_three_and_given_up_one_a_round() {
+    fn frequency_saturates_at_three_and_drops_by_one_per_reinsertion() {
         let mut queues = S3Fifo::default();
         let mut bits = queues.admit_used(4);
         (0..5).for_each(|_| bits = S3Fifo::used(bits));
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn ranks_stay_in_order_when_stamps_wrap_and_when_there_are_more_keys() {
+    fn queue_order_survives_stamp_wraparound_and_keyspace_growth() {
         let mut queues = S3Fifo::default();
         for keys in [1_000, 10_000_000] {
             queues.begin(keys, 0, &mut Influx::default());
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_policy_has_written_and_what_came_before_the_first_eviction_is_main_and_old() {
+    fn keys_from_another_policy_or_before_first_eviction_rank_as_old_main_keys() {
         let mut queues = S3Fifo::default();
         assert_eq!(queues.place(0xab_cdef), Place { is_main: true, joined: 0 });
         let keys: Vec<u32> = (0..1_000).map(|hash| queues.admit(hash, true)).collect();

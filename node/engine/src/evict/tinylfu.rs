@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn uses_outlive_an_eviction_and_are_halved_with_time() {
+    fn frequency_survives_eviction_and_is_halved_each_epoch() {
         let mut counts = TinyLfu::default();
         counts.begin(100, 0, &mut Influx::default());
         let mut bits = counts.admit(1, true);
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_used_key_goes_first_and_of_equals_the_largest_then_the_newest() {
+    fn victims_are_ranked_by_lowest_frequency_then_largest_then_newest() {
         let mut counts = TinyLfu::default();
         let (old, new) = (counts.admit(1, true), counts.admit(2, true));
         let used = counts.used(new);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_evicted_again_and_again_is_a_near_miss_only_once() {
+    fn repeatedly_evicted_key_counts_as_one_near_miss() {
         let mut counts = TinyLfu::default();
         counts.begin(100, 0, &mut Influx::default());
         for _ in 0..5 {
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_window_that_finds_nothing_grows_while_evicted_keys_come_back_soon() {
+    fn window_grows_while_near_misses_exceed_hits() {
         let share_after = |near_misses| {
             let mut window = TinyLfu::default().window;
             for hits in [5, 4, 3, 2, 1, 0] {
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_grows_while_that_brings_hits_and_turns_round_when_it_costs_some() {
+    fn window_grows_while_hit_rate_rises_and_reverses_when_it_falls() {
         let mut window = TinyLfu::default().window;
         let mut shares = Vec::new();
         for hits in [10, 20, 30, 10, 20, 20] {

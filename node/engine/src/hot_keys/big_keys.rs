@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_walk_finds_the_biggest_and_rests_until_something_changes() {
+    fn scan_finds_biggest_keys_and_pauses_until_keyspace_changes() {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 2);
         let mut big = BigKeys::default();
         for number in 0..2_000 {
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_shrink_or_go_leave_and_those_asked_about_are_measured() {
+    fn measure_adds_pending_keys_updates_shrunk_keys_and_drops_deleted_keys() {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
         let mut big = BigKeys::default();
         for (name, bytes) in [("a", 4_000), ("b", 2_000), ("c", 1_000)] {

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn rare_requests_with_many_keys_are_counted_by_more_of_them_than_frequent_ones() {
+    fn rare_multi_key_requests_sample_more_keys_than_frequent_ones() {
         let mut keys = HotKeys::default();
         assert_eq!(keys.keys_to_look_at(100, 100_000), 100);
         assert_eq!(keys.keys_to_look_at(1_000, 200_000), KEYS_MAX);
@@ -198,24 +198,24 @@ mod tests {
     }
 
     #[test]
-    fn a_tenth_of_the_requests_is_named_within_a_second_with_its_rate_and_forgotten_later() {
+    fn key_with_ten_percent_of_requests_is_reported_within_a_second_then_decays() {
         for per_s in [320, 32_000, 320_000] {
             let mut load = Load::new();
             load.read(30, per_s, with_hot(0.0, ""));
             load.read(10, per_s, with_hot(0.1, "first"));
             let (name, rate) = load.top().swap_remove(0);
-            assert_eq!(name, "first", "of {per_s}");
+            assert_eq!(name, "first", "at {per_s} requests/s");
             let expected = per_s as f64 / 10.0;
             assert!((0.5..1.6).contains(&(rate / expected)), "{rate} instead of {expected}");
             load.read(30, per_s, with_hot(0.3, "second"));
-            assert_eq!(load.top()[0].0, "second", "of {per_s}");
+            assert_eq!(load.top()[0].0, "second", "at {per_s} requests/s");
             load.read(400, per_s / 10, with_hot(0.0, ""));
             assert!(load.top().iter().all(|(name, _)| name.starts_with("cold")), "{:?}", load.top());
         }
     }
 
     #[test]
-    fn rates_are_near_the_exact_ones_on_a_skewed_load() {
+    fn estimated_rates_are_close_to_exact_under_skewed_load() {
         let mut load = Load::new();
         // Each key is drawn half as often as the one before.
         load.read(100, 100_000, |rng| format!("key:{}", (-rng.unit().max(1e-9).log2()) as u64));
@@ -228,14 +228,14 @@ mod tests {
     }
 
     #[test]
-    fn where_all_keys_are_alike_none_is_hot() {
+    fn uniform_load_has_no_hot_keys() {
         let mut load = Load::new();
         load.read(50, 100_000, with_hot(0.0, ""));
         assert!(load.top().iter().all(|(_, rate)| *rate < 1_000.0), "{:?}", load.top());
     }
 
     #[test]
-    fn a_key_is_shown_with_its_reads_and_its_writes() {
+    fn hot_key_is_reported_with_read_and_write_rates() {
         let mut keys = HotKeys::default();
         for (name, is, uses) in [("a", Use::Read, 10.0), ("a", Use::Write, 5.0), ("b", Use::Write, 20.0)] {
             keys.count(0, name.as_bytes(), is, uses, 1_000_000);

@@ -101,14 +101,20 @@ mod tests {
     }
 
     #[test]
-    fn samples_stand_for_all_requests_and_are_bounded_at_any_rate() {
+    fn sample_weights_sum_to_request_count_and_sample_rate_is_bounded() {
         let mut sampler = Sampler::default();
         assert_eq!(a_second_of(&mut sampler, 0, 100, 3), (300, 300.0));
         // The start of a burst is oversampled.
         let (samples, sum) = a_second_of(&mut sampler, 1_000_000, 100_000, 16);
-        assert!(samples < 4_000 && (1.4e6..1.8e6).contains(&sum), "{samples} for {sum}");
+        assert!(
+            samples < 4_000 && (1.4e6..1.8e6).contains(&sum),
+            "{samples} samples with total weight {sum}"
+        );
         let (samples, sum) = a_second_of(&mut sampler, 2_000_000, 100_000, 16);
-        assert!((750..1_250).contains(&samples) && (1.4e6..1.8e6).contains(&sum), "{samples} for {sum}");
+        assert!(
+            (750..1_250).contains(&samples) && (1.4e6..1.8e6).contains(&sum),
+            "{samples} samples with total weight {sum}"
+        );
         a_second_of(&mut sampler, 3_000_000, 10, 1);
         assert_eq!(a_second_of(&mut sampler, 4_000_000, 50, 1), (50, 50.0));
     }

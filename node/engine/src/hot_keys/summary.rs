@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_above_their_share_are_there_and_counts_enclose_the_exact_ones() {
+    fn frequent_keys_are_tracked_and_bounds_contain_exact_counts() {
         let draws = 100_000;
         for skew in [1.0, 2.0, 6.0] {
             let (summary, exact) = counted(skew, draws);
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_are_exact_while_there_is_room_and_databases_are_apart() {
+    fn counts_are_exact_below_capacity_and_separate_per_database() {
         let mut summary = Summary::new(3);
         for (db, name, amount) in [(0, "a", 2.0), (1, "a", 3.0), (0, "b", 1.0), (0, "a", 5.0)] {
             summary.add(db, name.as_bytes(), amount, 7);
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn faded_keys_make_room_and_names_without_measure_are_passed_over() {
+    fn decayed_keys_are_dropped_and_oversized_keys_are_ignored() {
         let mut summary = Summary::new(8);
         summary.add(0, b"busy", 100.0, 0);
         summary.add(0, b"idle", 1.0, 0);

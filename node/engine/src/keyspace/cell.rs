@@ -37,11 +37,7 @@ impl Cell {
         let address = pointer.as_ptr().expose_provenance() as u64;
         // Linux returns addresses of at most 47 bits on x86-64 and 48 bits on AArch64, unless larger ones are
         // requested.
-        debug_assert_eq!(
-            address & !POINTER_MASK,
-            0,
-            "a record's address has bits that a cell has no room for"
-        );
+        debug_assert_eq!(address & !POINTER_MASK, 0, "record address is misaligned or wider than 48 bits");
         Self(u64::from(tag_of(hash)) << POINTER_BITS | address | (u64::from(volatile) * VOLATILE))
     }
 
@@ -49,7 +45,7 @@ impl Cell {
     #[inline]
     pub fn pointer(self) -> NonNull<u8> {
         let address = std::ptr::with_exposed_provenance_mut((self.0 & POINTER_MASK) as usize);
-        NonNull::new(address).expect("cells are made from pointers that are not null")
+        NonNull::new(address).expect("a cell's pointer is never null")
     }
 
     /// Returns this cell with its pointer replaced.

@@ -432,7 +432,7 @@ mod tests {
     use crate::keyspace::{Collection, Keyspace, ValueType};
 
     #[test]
-    fn splices_change_a_packed_value_as_they_change_a_vector() {
+    fn packed_splice_matches_vec_splice() {
         let mut rng = Rng::from_seed(7);
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
         let mut twin: Vec<u8> = b"first".to_vec();
@@ -458,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn a_string_is_no_packed_value_of_a_collection() {
+    fn splice_and_object_mut_fail_on_missing_key() {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
         let key = keyspace.hash_key(b"none");
         assert!(!keyspace.database_mut(0).splice(&key, Splice { at: 0, remove: 0, insert: &[] }));

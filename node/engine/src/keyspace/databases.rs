@@ -85,7 +85,7 @@ impl Databases {
 
     #[cold]
     fn begin(&mut self, number: usize) -> usize {
-        assert!(number < self.count, "database {number} of {}", self.count);
+        assert!(number < self.count, "database {number} is out of range (count: {})", self.count);
         let mut database = Database::new(number);
         database.hide(self.all[0].hidden());
         self.all.push(database);
@@ -114,8 +114,9 @@ impl IndexMut<usize> for Databases {
 /// Describes the database limit and how to raise it, for errors about an out-of-range database.
 pub fn describe_count(count: usize) -> String {
     match count {
-        1 => "there is one database here (for more: the setting databases, and no cluster)".to_owned(),
-        _ => format!("there are {count} databases here (the setting databases)"),
+        1 => "only one database is available (more require the databases setting and non-cluster mode)"
+            .to_owned(),
+        _ => format!("only {count} databases are configured (see the databases setting)"),
     }
 }
 
@@ -125,7 +126,7 @@ mod tests {
     use crate::slot::SlotIndex;
 
     #[test]
-    fn a_database_is_there_from_its_first_use_on() {
+    fn databases_are_allocated_on_first_write() {
         let mut databases = Databases::new(i32::MAX as usize);
         let first: Vec<usize> = (0..FIRST_COUNT).collect();
         assert!(databases[2_000_000].is_empty());
@@ -141,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_of_a_cluster_has_one() {
+    fn cluster_node_has_a_single_database() {
         let databases = Databases::new(1);
         assert_eq!((databases.count(), databases.numbers().count(), databases.after(0)), (1, 1, 0));
     }

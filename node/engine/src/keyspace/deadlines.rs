@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_are_due_in_their_order_once_their_time_has_come() {
+    fn due_slots_are_returned_in_slot_order() {
         let mut deadlines = Deadlines::default();
         assert_eq!((deadlines.earliest_ms(), deadlines.next_due(0, NEVER_MS - 1)), (NEVER_MS, None));
         for (index, expiry_ms) in [(5, 30), (130, 10), (5, 20), (5, 40), (16_383, 20)] {
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_looked_at_counts_from_then_on() {
+    fn set_can_raise_the_lower_bound_of_a_slot() {
         let mut deadlines = Deadlines::default();
         deadlines.set(slot(3), 10);
         assert_eq!(deadlines.earliest_ms(), NEVER_MS);

@@ -154,7 +154,7 @@ impl<'a> EntryDraft<'a> {
                 block.add(item_start(self.header)).cast::<Item>().write(self.item);
             }
             if self.header.has_long_key() {
-                let length = u32::try_from(key_bytes).expect("a key is at most 512 MB long");
+                let length = u32::try_from(key_bytes).expect("keys are limited to 512 MB");
                 block.add(key_start - LONG_KEY_LENGTH_BYTES).cast::<u32>().write(length);
             }
             copy_into(self.key, block.add(key_start));

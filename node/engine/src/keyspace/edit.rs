@@ -126,5 +126,5 @@ impl<'k, 'a, P: PackedForm> Edit<'k, 'a, P> {
 }
 
 fn object_of<'k>(keys: &'k mut Keys<'_>, key: &HashedKey<'_>) -> ObjectMut<'k> {
-    keys.object_mut(key).expect("the key was found to hold an object")
+    keys.object_mut(key).expect("the preceding lookup found an object")
 }

@@ -133,7 +133,7 @@ impl EntryTable {
     /// `item` computes the memcached metadata from the old entry. `access` computes the access bits from the
     /// old entry, the new value and whether the key has a TTL.
     #[inline(always)]
-    #[expect(clippy::too_many_arguments, reason = "they are the parts of a keyspace, each its own borrow")]
+    #[expect(clippy::too_many_arguments, reason = "each part of the keyspace must be borrowed separately")]
     pub fn set(
         &mut self,
         store: &mut Store,
@@ -152,7 +152,7 @@ impl EntryTable {
                 NewExpiry::At(expiry_ms) => Some(expiry_ms),
                 NewExpiry::Keep => old.and_then(EntryRef::expiry_ms),
             };
-            let (value, item, access) = given.take().expect("a value is stored once");
+            let (value, item, access) = given.take().expect("the entry is built only once");
             let access = access(old, &value, expiry_ms.is_some());
             EntryDraft::new(key.bytes, value, expiry_ms, access).with_item(item(old))
         };

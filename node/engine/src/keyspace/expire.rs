@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_of_any_size_loses_each_key_at_its_time() {
+    fn keys_in_a_large_table_expire_on_time() {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
         let mut rng = Rng::from_seed(3);
         let mut deadlines = Vec::new();
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_that_is_cut_short_leaves_the_rest_to_the_next() {
+    fn interrupted_expire_step_is_resumed_by_the_next() {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 2);
         for index in 0..500 {
             set(&mut keyspace, index % 2, &format!("{{tag{}}}:{index}", index % 5), NOW_MS);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn deadlines_move_with_keys_and_databases() {
+    fn keys_still_expire_after_rename_move_copy_and_swapdb() {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 4);
         for (db, name) in [(0, "renamed"), (0, "moved"), (0, "copied"), (1, "swapped"), (0, "loaded")] {
             set(&mut keyspace, db, name, NOW_MS);
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn hidden_keys_expire_when_they_are_seen_again() {
+    fn hidden_keys_expire_only_after_being_unhidden() {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
         let hidden: SlotSet = [keyspace.hash_key(b"hidden").slot].into_iter().collect();
         set(&mut keyspace, 0, "hidden", NOW_MS);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_back_or_forward_is_believed() {
+    fn expiry_follows_backward_and_forward_clock_jumps() {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
         const DAY_MS: i64 = 86_400_000;
         set(&mut keyspace, 0, "soon", NOW_MS + 1);

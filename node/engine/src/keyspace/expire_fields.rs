@@ -95,7 +95,7 @@ mod tests {
     use crate::testing::Node;
 
     #[test]
-    fn a_hash_is_queued_once_and_only_while_it_is_there() {
+    fn hash_is_scheduled_once_and_unscheduled_when_removed() {
         let mut node = Node::alone();
         for line in [
             "HSETEX removed PX 100000 FIELDS 1 f v",

@@ -61,7 +61,7 @@ mod tests {
     use crate::testing::Host;
 
     #[test]
-    fn a_replica_removes_what_its_own_clients_have_written_and_nothing_else() {
+    fn writable_replica_expires_only_keys_written_by_its_own_clients() {
         let mut host = Host::alone();
         let mut client = host.connect();
         host.run(&mut client, "SET theirs v PX 60000\nCONFIG SET replica-read-only no");

@@ -179,7 +179,7 @@ impl Trial {
             self.step();
             self.node.run(words);
         }
-        panic!("{words} waits for ever");
+        panic!("{words} is still blocked by the snapshot");
     }
 
     fn keyspace(&mut self) -> &mut Keyspace {
@@ -251,7 +251,7 @@ impl Trial {
         };
         append(&pieces, &mut self.bytes);
         if progress.complete {
-            let expected = self.expected.take().expect("an image was begun");
+            let expected = self.expected.take().expect("a snapshot is in progress");
             compare(&self.bytes, expected);
         }
     }
@@ -287,7 +287,7 @@ impl Trial {
 
 fn append(pieces: &[Piece], bytes: &mut Vec<u8>) {
     let mut finisher = Finisher::new(false, false);
-    pieces.iter().for_each(|piece| finisher.finish(piece, bytes).expect("memory takes everything"));
+    pieces.iter().for_each(|piece| finisher.finish(piece, bytes).expect("writing to a Vec cannot fail"));
 }
 
 /// Serializes the whole keyspace synchronously, as the reference.
@@ -308,13 +308,13 @@ fn copy(keyspace: &Keyspace) -> Records {
 
 /// Asserts that `bytes` contains each expected record exactly once, in any order.
 fn compare(bytes: &[u8], mut expected: Records) {
-    let mut rest = bytes.strip_prefix(b"HEADER").expect("what was there first");
+    let mut rest = bytes.strip_prefix(b"HEADER").expect("the output starts with the header");
     let mut db = usize::MAX;
     loop {
         match rest {
             [OP_EOF] => break,
             [OP_SELECT_DB, number, OP_RESIZE_DB, keys, volatile, behind @ ..] => {
-                assert!(*keys < 64 && *volatile < 64, "few keys");
+                assert!(*keys < 64 && *volatile < 64, "key counts must fit in a one-byte RDB length");
                 (db, rest) = (usize::from(*number), behind);
                 continue;
             }
@@ -325,7 +325,7 @@ fn compare(bytes: &[u8], mut expected: Records) {
             .find(|(_, record)| rest.starts_with(record));
         let Some((name, record)) = next else {
             panic!(
-                "no record of database {db} begins {:?}",
+                "no expected record of database {db} matches the output at {:?}",
                 String::from_utf8_lossy(&rest[..rest.len().min(80)])
             );
         };
@@ -333,14 +333,14 @@ fn compare(bytes: &[u8], mut expected: Records) {
         let name = name.clone();
         expected.remove(&name);
     }
-    assert!(expected.is_empty(), "not in the image: {:?}", expected.keys().collect::<Vec<_>>());
+    assert!(expected.is_empty(), "keys missing from the snapshot: {:?}", expected.keys().collect::<Vec<_>>());
 }
 
 /// Default number of random schedules. `PROPTEST_CASES` overrides it.
 const SCHEDULES: u64 = 40;
 
 #[test]
-fn an_image_holds_what_was_there_at_its_cut() {
+fn snapshot_contains_keyspace_as_of_its_start() {
     let wanted = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
     for seed in 0..wanted.unwrap_or(SCHEDULES) {
         let result = std::panic::catch_unwind(|| {
@@ -356,7 +356,7 @@ fn an_image_holds_what_was_there_at_its_cut() {
 }
 
 #[test]
-fn epochs_come_back_after_images_that_were_given_up() {
+fn snapshot_is_correct_after_aborted_snapshots_wrap_the_epoch() {
     let mut trial = Trial::new(1);
     for _ in 0..100 {
         trial.begin();

@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_grow_also_where_the_clock_goes_back_or_another_node_was_ahead() {
+    fn cas_tokens_increase_despite_clock_rollback_or_a_node_that_was_ahead() {
         let now_ms = 1_700_000_000_000;
         let (mut first, mut second) = (CasClock::new(7 << 10), CasClock::new(8 << 10));
         let times = [now_ms, now_ms, now_ms - 5_000, now_ms + 1];
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_stay_below_two_to_the_53_beside_those_of_earlier_releases() {
+    fn cas_tokens_stay_below_2_pow_53_and_legacy_tokens_stay_valid() {
         let now_ms = 4_000_000_000_000;
         let mut clock = CasClock::new(u64::MAX);
         let wide = Item::default().with_number((now_ms as u64) << TICK_SHIFT);
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_are_void_count_no_more_unless_a_client_has_chosen_them() {
+    fn invalidation_clears_server_assigned_tokens_but_not_client_supplied_ones() {
         let mut clock = CasClock::new(1);
         let before = Item::with_flags(3).with_number(clock.next(5));
         clock.void_all();

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bucket_is_named_by_the_least_that_belongs_there() {
+    fn buckets_are_labelled_with_their_lower_bound() {
         let mut histogram = LagHistogram::default();
         assert_eq!(histogram.to_string(), "");
         for lag_ms in [-5, 0, 1, 2, 3, 4, 7, 8, 1_023, 1_024, i64::MAX] {

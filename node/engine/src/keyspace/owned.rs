@@ -242,7 +242,7 @@ impl EntryBox {
 }
 
 fn packed_length(length: usize) -> u16 {
-    u16::try_from(length).expect("a packed value is converted long before it has 64 KiB")
+    u16::try_from(length).expect("packed values are converted to objects well below 64 KiB")
 }
 
 /// A mutable reference to an entry, for changes that keep its size class.

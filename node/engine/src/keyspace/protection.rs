@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn the_few_keys_that_may_go_are_found_among_many_that_may_not() {
+    fn search_finds_few_evictable_keys_among_many_protected_ones() {
         let mut keyspace = keyspace("job:*");
         for index in 0..5_000 {
             set(&mut keyspace, index % 3, &format!("job:{index}"), NewExpiry::None);
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_after_a_search_in_vain_is_found_without_another() {
+    fn keys_added_after_a_fruitless_search_are_evicted_without_a_new_search() {
         let mut keyspace = keyspace("job:*");
         (0..100).for_each(|index| set(&mut keyspace, 0, &format!("job:{index}"), NewExpiry::None));
         assert_eq!(evict_all(&mut keyspace, false), 0);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_gets_an_expiry_may_go_where_only_those_may() {
+    fn key_that_gains_a_ttl_becomes_evictable_under_volatile_policy() {
         let mut keyspace = keyspace("job:*");
         set(&mut keyspace, 0, "page", NewExpiry::None);
         set(&mut keyspace, 0, "job:1", NewExpiry::At(i64::MAX));
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_goes_where_all_is_protected() {
+    fn nothing_is_evicted_when_all_keys_are_protected() {
         let mut keyspace = keyspace("*");
         set(&mut keyspace, 0, "page", NewExpiry::None);
         assert_eq!(evict_all(&mut keyspace, false), 0);

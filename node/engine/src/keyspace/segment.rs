@@ -28,7 +28,8 @@ pub struct Segment {
     volatile: u16,
     #[expect(
         dead_code,
-        reason = "its one value lets the compiler distinguish segments and directories without more space"
+        reason = "provides the niche that lets the compiler distinguish segments from directories without \
+             extra space"
     )]
     mark: SegmentMark,
 }
@@ -301,14 +302,18 @@ mod tests {
             segment.remove(&mut slabs, segment.len() / 2);
             assert!(segment.cells().is_sorted_by_key(|cell| cell.tag()));
             let unused = segment.memory_bytes() / CELL_BYTES - segment.len();
-            assert!(unused <= 3 * growth_step(segment.len()), "{unused} of {}", segment.len());
+            assert!(
+                unused <= 3 * growth_step(segment.len()),
+                "{unused} unused cells for {} used",
+                segment.len()
+            );
         }
         assert_eq!(segment.volatile_len(), 0);
         assert_eq!(slabs.allocated_bytes(), 0);
     }
 
     #[test]
-    fn a_segment_wastes_no_more_than_a_growth_step() {
+    fn spare_capacity_is_bounded_by_the_growth_step() {
         let mut slabs = SlabAllocator::new();
         for count in 1..=SlabAllocator::usable_bytes(1) * 100 {
             let (block, capacity) = allocate_cells(&mut slabs, count);
@@ -317,7 +322,7 @@ mod tests {
             let classes_step = 2 + count / if count <= SEGMENT_CELLS_MAX { 60 } else { 40 };
             assert!(
                 usize::from(capacity) <= count + growth_step(count) + classes_step,
-                "{capacity} for {count}"
+                "capacity {capacity} for {count} cells"
             );
             // SAFETY: `allocate_cells` just allocated this block from `slabs` with this size, and it is not
             // used again.
@@ -326,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_tags_are_distinguished_by_the_match() {
+    fn match_callback_distinguishes_cells_with_equal_tags() {
         let mut slabs = SlabAllocator::new();
         let mut segment = Segment::EMPTY;
         for address in 1..=20 {

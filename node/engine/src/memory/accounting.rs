@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_chunk_has_a_size_word_and_is_rounded_up() {
+    fn chunk_size_includes_header_and_alignment() {
         assert_eq!(chunk_bytes(8), 16);
         assert_eq!(chunk_bytes(24), 32);
         assert_eq!(chunk_bytes(25), 48);

@@ -204,7 +204,7 @@ impl SlabAllocator {
 /// Returns the layout of a heap block. All sizes with the same usable size have the same layout.
 fn large_layout(size: usize) -> Layout {
     Layout::from_size_align(SlabAllocator::usable_bytes(size), BLOCK_ALIGN_BYTES)
-        .expect("a block is smaller than the address space")
+        .expect("block size fits in the address space")
 }
 
 #[cold]
@@ -231,7 +231,7 @@ mod tests {
     use crate::testing::resident_kb;
 
     #[test]
-    fn blocks_of_all_sizes_keep_apart_and_leave_nothing_behind() {
+    fn blocks_of_all_sizes_do_not_overlap_or_leak() {
         let mut slabs = SlabAllocator::new();
         let mut rng = Rng::from_seed(1);
         let mut blocks: Vec<(NonNull<u8>, usize, u8)> = Vec::new();
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_goes_back_to_the_system_though_something_behind_it_is_in_use() {
+    fn freed_memory_is_returned_to_the_os_while_a_later_block_is_live() {
         let mut slabs = SlabAllocator::new();
         let fill = |slabs: &mut SlabAllocator| {
             let block = slabs.allocate(8_000);
@@ -281,7 +281,7 @@ mod tests {
             unsafe { slabs.free(block, 8_000) };
         }
         let given_back_kb = full_kb.saturating_sub(resident_kb());
-        assert!(given_back_kb > 80_000, "{given_back_kb} kB");
+        assert!(given_back_kb > 80_000, "only {given_back_kb} kB were released");
         // SAFETY: `fill` allocated `last` from `slabs` with this size, and it has not been freed yet.
         unsafe { slabs.free(last, 8_000) };
     }

@@ -154,13 +154,13 @@ mod tests {
     }
 
     #[test]
-    fn every_size_has_its_class() {
+    fn every_size_maps_to_the_smallest_fitting_class() {
         every_size_has_the_smallest_class_that_holds_it::<Small>(1..=SMALL_BYTES_MAX);
         every_size_has_the_smallest_class_that_holds_it::<Medium>(SMALL_BYTES_MAX + 1..=MEDIUM_BYTES_MAX);
     }
 
     #[test]
-    fn blocks_of_a_slab_waste_under_a_thirtieth_of_it() {
+    fn every_class_wastes_less_than_a_thirtieth_of_its_slab() {
         let small = SMALL_CLASSES.iter().map(|class| (class, Small::SLAB_BYTES));
         for (class, slab_bytes) in small.chain(MEDIUM_CLASSES.iter().map(|class| (class, Medium::SLAB_BYTES)))
         {

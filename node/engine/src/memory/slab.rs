@@ -120,7 +120,7 @@ impl<S: Sizes> Slabs<S> {
             debug_assert_eq!(
                 class,
                 S::class_of(size),
-                "a block was freed with another size than it was allocated with"
+                "block was freed with a different size class than it was allocated with"
             );
             let SizeClass { block_bytes, blocks } = S::class(class);
             block.cast::<u16>().write(slab.free);

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_of_any_length_are_copied_and_changed_apart() {
+    fn clones_of_any_length_are_independent() {
         for len in [0, 1, 2_048, 2_049, 32_768, 100_000] {
             let original = SlabBytes::copy_of(&vec![7; len]);
             let mut copy = original.clone();
