@@ -32,13 +32,14 @@ def make_next_version(folder: Path) -> None:
     facts.parent.mkdir()
     facts.write_text(f"Metadata-Version: 2.1\nName: pycluster\nVersion: {NEXT}\n")
 
-    _edit(package / "cluster/map/cluster_map.py", "    is_out: bool = False\n", '    zone: str = "north"\n')
+    cluster_map = package / "cluster/map/cluster_map.py"
+    _edit(cluster_map, "    is_fenced: bool = False\n", '    zone: str = "north"\n')
     _edit(package / "cluster/messages/versions.py", "import LATER\n", MESSAGE)
     links = package / "bus/peers/links.py"
     _edit(links, "import PeerQueue\n", "from pycluster.cluster.messages.versions import Greeting\n")
     _edit(
         links,
-        "        link.something.set()\n",
+        "        link.wakeup.set()\n",
         "        link.queue.put(Greeting(), now_ms=clock.monotonic_ms())\n",
     )
 
