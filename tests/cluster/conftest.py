@@ -1,4 +1,4 @@
-"""Clusters for tests: started with the command line or with LocalCluster, on ports that are free."""
+"""Fixtures that start clusters on free ports, through the CLI or with `LocalCluster`."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -14,7 +14,7 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 @pytest.fixture
 def command_line(tmp_path: Path) -> Iterator[CommandLine]:
-    """A command line on a directory that is yet to be made; whatever it leaves running is stopped."""
+    """A CLI runner for a cluster directory that does not exist yet. Stops the cluster on teardown."""
     line = CommandLine(tmp_path / "data")
     yield line
     if line.directory.config_file.exists():
@@ -23,10 +23,10 @@ def command_line(tmp_path: Path) -> Iterator[CommandLine]:
 
 @pytest.fixture
 def up(command_line: CommandLine) -> Callable[..., int]:
-    """Brings a cluster up in the background; returns its first port."""
+    """A function that starts a cluster in the background and returns its first port."""
 
     def bring_up(*, nodes: int = 2, replicas: int = 0) -> int:
-        # Nodes that are added later take the next ports.
+        # Leave free ports after the last node for nodes that a test adds.
         port = free_port_range(2 * nodes + 2)
         command_line.succeed(
             *("up", "--detach", "--nodes", str(nodes), "--replicas", str(replicas), "--port", str(port))
@@ -38,14 +38,14 @@ def up(command_line: CommandLine) -> Callable[..., int]:
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
-    """Three primaries with a replica each, shared by a module's tests, which leave it as it was."""
+    """Three primaries with one replica each, shared within a module. Tests must restore what they change."""
     with LocalCluster(nodes=6, replicas=1) as running:
         yield running
 
 
 @pytest.fixture(params=[2, 3], ids=["resp2", "resp3"])
 def connect(request: pytest.FixtureRequest, cluster: LocalCluster) -> Iterator[Callable[[int], Any]]:
-    """Makes clients of redis-py that enter the cluster at the node of that place; deletes what they wrote."""
+    """A factory for redis-py cluster clients, seeded with the node at a given index. Flushes on teardown."""
     clients: list[Any] = []
 
     def connect_at(place: int) -> Any:

@@ -1,4 +1,4 @@
-"""What applications do on Redis, with redis-py across a cluster: a chat, counters and accounts."""
+"""Typical Redis applications on a cluster, through redis-py: a chat, counters and account transfers."""
 
 from collections import defaultdict
 from collections.abc import Callable
@@ -14,20 +14,20 @@ from pycluster.client import key_slot
 from pycluster.client.slots import SLOT_COUNT
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
-# How long one look for a message takes.
+# Timeout of one poll for a message.
 LISTEN_S = 0.01
 
-# The commands and subscribers of redis-py have no types.
+# redis-py's commands and `PubSub` objects are untyped.
 Client: TypeAlias = Any
 PubSub: TypeAlias = Any
 Connect: TypeAlias = Callable[[int], Client]
 
 
-# --- a chat
+# --- chat
 
 
 class Member:
-    """Somebody in a chat room: subscribed at one node, and speaking through the same."""
+    """A chat room member that subscribes and publishes through one node."""
 
     def __init__(self, name: str, client: Client, cluster: LocalCluster, place: int) -> None:
         host, port = cluster.addresses[place]
@@ -38,7 +38,7 @@ class Member:
         self.heard: list[tuple[str, str]] = []
 
     def say(self, text: str) -> None:
-        """Tell everybody, and whoever comes later: the history is a list, cut to its end, and a stream."""
+        """Publish a message, and record it in the history: a capped list and a stream."""
         line = f"{self.name}: {text}"
         with self.client.pipeline(transaction=True) as history:
             history.rpush("{room}:history", line)
@@ -52,7 +52,7 @@ class Member:
         self.client.publish("room:hello", self.name, target_nodes=self.node)
 
     def listen(self) -> bool:
-        """Take the next message, if one comes soon."""
+        """Poll briefly for the next message, and return whether one arrived."""
         message = self.pubsub.get_message(timeout=LISTEN_S)
         if message is not None:
             self.heard.append((message["channel"], message["data"]))
@@ -72,7 +72,7 @@ def test_a_chat_whose_members_are_on_different_nodes(connect: Connect, cluster: 
         member.pubsub.subscribe("room:talk", "room:hello")
     for member in members[2:]:
         member.pubsub.psubscribe("room:*")
-    # Other nodes hear of a subscription a moment after its client: they greet until all have met all.
+    # Subscriptions may reach other nodes late, so greet until every member has received every greeting.
     for _ in in_time("meeting everybody"):
         if all(set(member.heard_on("room:hello")) == names for member in members):
             break
@@ -101,7 +101,7 @@ def test_a_chat_whose_members_are_on_different_nodes(connect: Connect, cluster: 
     late = connect(1)
     log = [f"{fields['from']}: {fields['text']}" for _, fields in late.xrange("{room}:log")]
     assert sorted(log) == sorted(line for lines in spoken.values() for line in lines)
-    # Both were written in the same transactions, so they tell the lines in the same order.
+    # The list and the stream were written in the same transactions, so their order is the same.
     assert late.lrange("{room}:history", 0, -1) == log[-50:]
     assert dict(late.zrange("{room}:presence", 0, -1, withscores=True)) == dict.fromkeys(names, 20.0)
 
@@ -141,7 +141,7 @@ def test_a_chat_with_a_shard_channel_for_each_room(connect: Connect, cluster: Lo
 
 
 def add_one(client: Client, counter: str) -> int:
-    """Read, add, write if nobody wrote in between, else again; how many attempts it took."""
+    """Increment `counter` under WATCH, retrying on conflicts. Return the number of attempts."""
     with client.pipeline(transaction=True) as attempt:
         for attempts, _ in enumerate(in_time("adding one"), start=1):
             try:
@@ -192,7 +192,7 @@ def test_transfers_between_keys_of_one_hash_tag_are_seen_whole(connect: Connect)
         return {300}
 
     def audit() -> set[int]:
-        """The sums that can be seen until all transfers are through."""
+        """Return every total balance observed until all transfers have finished."""
         sums = set()
         for _ in in_time("the transfers"):
             sums.add(sum(map(int, clients[3].mget(accounts))))
@@ -201,7 +201,7 @@ def test_transfers_between_keys_of_one_hash_tag_are_seen_whole(connect: Connect)
         return sums
 
     assert side_by_side(*(lambda n=n: transfer(n) for n in range(3)), audit) == [{300}] * 4
-    # Every one gave 40 times what it has by number, and got what the one before it gave.
+    # Account n sent 40 * (n + 1) and received what the previous account sent.
     assert clients[0].mget(accounts) == ["180", "60", "60"]
     with clients[0].pipeline(transaction=True) as crossing:
         crossing.incr("{bank}:a")

@@ -1,4 +1,4 @@
-"""`pycluster backup` and `pycluster restore`, between clusters of different shapes, while clients write."""
+"""`pycluster backup` and `pycluster restore` between different cluster topologies, under write load."""
 
 import json
 import os
@@ -35,7 +35,7 @@ COUNTERS = 40
 
 @pytest.fixture(scope="module")
 def source() -> Iterator[LocalCluster]:
-    """Three primaries with replicas and a plain port, with keys, functions and users."""
+    """Three primaries with replicas and a plain port, populated with keys, functions and users."""
     users = "ada on >secret ~a* +get"
     with LocalCluster(nodes=6, replicas=1, plain_port=0, settings={"user": users}) as cluster:
         with redis.RedisCluster(*cluster.address) as client:
@@ -49,7 +49,7 @@ def source() -> Iterator[LocalCluster]:
 
 @pytest.fixture(scope="module")
 def backup(source: LocalCluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Of the source, taken while clients write."""
+    """A backup of `source`, taken under write load."""
     folder = tmp_path_factory.mktemp("backups") / "today"
     with Writing(source) as writing:
         before = writing.counters()
@@ -60,7 +60,7 @@ def backup(source: LocalCluster, tmp_path_factory: pytest.TempPathFactory) -> Pa
 
 
 class Writing:
-    """Counts upwards in some keys of a cluster, until the block ends."""
+    """A context manager that writes increasing values to counter keys from a background thread."""
 
     def __init__(self, cluster: LocalCluster, prefix: str = "counter") -> None:
         self._client = redis.RedisCluster(*cluster.address)
@@ -107,7 +107,7 @@ def test_six_nodes_are_restored_into_others_while_clients_write(
         port = cluster.plain_url.rpartition(":")[2].removesuffix("/0")
         there = ("--dir", str(cluster.directory))
         with Writing(cluster, "new") as writing:
-            # The writer is there first, and what it has written is newer than any backup.
+            # The writer starts before the restore, and its keys are newer than the backup.
             done = run("restore", str(backup), *there, "--only", "slots", "--missing")
             assert (done.returncode, "has changed" in done.stderr) == (0, False), done.stderr
             output = done.stdout
@@ -123,7 +123,7 @@ def test_six_nodes_are_restored_into_others_while_clients_write(
                 assert value_of(new, key) == value_of(old, key), key
             before, after = json.loads((backup.parent / "counters.json").read_text())
             for number in range(COUNTERS):
-                # What was written before the backup began is in it, and nothing from after its end.
+                # The backup contains every write from before it started, and none from after it finished.
                 assert before[number] <= int(new.get(f"counter:{number}")) <= after[number]
                 assert int(new.get(f"new:{number}")) >= last[number]
             assert new.fcall("greet", 0) == b"hello"
@@ -207,7 +207,7 @@ def test_a_cluster_that_is_too_small_is_left_as_it_was(backup: Path) -> None:
         assert "nothing was restored" in small.stderr
         with redis.RedisCluster(*cluster.address) as client:
             assert client.dbsize() == 0
-            # It is not refused beforehand, as some keys may be there; then the cluster refuses one.
+            # With --replace the size check is skipped, as the keys may already exist. A write then fails.
             full = run(
                 "restore", str(backup), "--dir", str(cluster.directory), "--only", "slots", "--replace"
             )
@@ -227,7 +227,7 @@ def test_a_cluster_that_is_too_small_is_left_as_it_was(backup: Path) -> None:
 
 
 class DeadlyBackup:
-    """A backup that kills the target's only node when a dump file has been read for the first time."""
+    """A `Backup` wrapper that kills the target's only node after the first dump file has been read."""
 
     def __init__(self, backup: Backup, cluster: LocalCluster) -> None:
         self._backup, self._cluster, self._is_over = backup, cluster, False
@@ -293,7 +293,7 @@ def test_only_keys_that_an_old_server_does_not_know_are_left_out(tmp_path: Path)
     with (
         LocalCluster(nodes=1, replicas=0) as cluster,
         redis.RedisCluster(*cluster.address) as old,
-        # Of version 7.0, which knows no fields that expire.
+        # Redis 7.0, which does not support hash field expiry.
         server(installed("redis-server"), tmp_path / "server") as new,
     ):
         fill(old)
@@ -323,7 +323,7 @@ def test_keys_are_counted_once_while_their_slot_moves(tmp_path: Path) -> None:
         old.execute_command("CLUSTER MEET", "127.0.0.1", ports[1], bus_port)
         for client in (old, new):
             wait_until(partial(_serves, client), "slots")
-        # Both are in slot 5061.
+        # Both keys are in slot 5061.
         old.mset({"{bar}1": 1, "{bar}2": 2})
         old_id = old.execute_command("CLUSTER MYID").decode()
         new.execute_command("CLUSTER SETSLOT", 5061, "IMPORTING", old_id)
@@ -348,7 +348,7 @@ def test_a_link_that_is_cut_half_way_is_made_again(tmp_path: Path) -> None:
 def test_an_interrupted_backup_leaves_nothing(tmp_path: Path) -> None:
     (tmp_path / "server").mkdir()
     (tmp_path / "backups").mkdir()
-    # It waits for more replicas before it sends anything.
+    # The delay makes the source wait for more replicas before it sends the snapshot.
     options = ("--repl-diskless-sync-delay", "3600")
     with server(installed("redis-server"), tmp_path / "server", *options) as source:
         folder = tmp_path / "backups" / "today"
@@ -481,7 +481,7 @@ def test_a_supervisor_takes_backups_and_tells_of_those_that_fail(command_line: C
     place = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
     command_line.succeed("up", "--detach", *place, "--backup-dir", str(folder), "--backup-keep", "1")
     wait_until(lambda: any(folder.glob("*Z/backup.json")), "the first backup")
-    # What is no folder can have no backups in it.
+    # The backup directory is replaced by a regular file below, which makes backups fail.
     changed = command_line.run("up", "--backup-dir", str(folder / "nowhere"), "--backup-every", "6h")
     assert changed.stderr == f"a backup is made every 6h in {folder}/nowhere, and the last 1 stay\n"
     (folder / "nowhere").write_text("")

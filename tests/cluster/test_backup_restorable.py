@@ -1,4 +1,4 @@
-"""Backups that are hard to restore: full caches, and data or users from other servers."""
+"""Restore edge cases: full caches, and data or users that come from other servers."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -75,7 +75,7 @@ def test_keys_that_expired_since_the_backup_need_no_memory(
     cluster: LocalCluster, slots: Any, tmp_path: Path
 ) -> None:
     slots.set("order", "paid")
-    # Without active expiry the snapshot has the key, however late it is taken.
+    # With active expiry off, the snapshot contains the key however late it is taken.
     slots.execute_command("DEBUG", "SET-ACTIVE-EXPIRE", 0)
     slots.set("page", bytes(20_000_000), px=1)
     run("backup", tmp_path / "backup", "--dir", cluster.directory)
@@ -112,7 +112,7 @@ def test_rules_for_unknown_commands_are_skipped(cluster: LocalCluster, slots: An
     check_ada(slots)
     run("doctor", "--dir", cluster.directory)
     with server(installed("redis-server"), tmp_path) as older:
-        # Without its denied category, bob might get more permissions than in the source.
+        # Skipping the denied category could give bob more permissions than he had on the source.
         assert (
             "user bob cannot be restored" in run("restore", backup, "--to", address(older), status=1).stderr
         )

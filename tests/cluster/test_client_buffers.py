@@ -33,7 +33,7 @@ class Cache:
         return self.redis.info("memory")[field]
 
     def connect(self, port):
-        """A socket with a small receive buffer, so that unread replies stay in the node."""
+        """Return a socket with a small receive buffer, so that unread replies accumulate in the node."""
         connection = socket.socket()
         connection.settimeout(60)
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)

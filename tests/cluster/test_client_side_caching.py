@@ -1,4 +1,4 @@
-"""redis-py caches what it reads (``CacheConfig``), and drops it when a node says that it has changed."""
+"""Client-side caching with redis-py (`CacheConfig`): nodes invalidate cached values that change."""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -21,7 +21,7 @@ def writer(cluster: LocalCluster) -> Iterator[Any]:
 
 
 def _reads(client: Any) -> int:
-    """How many GET the cluster has answered."""
+    """Return the number of GET calls that the cluster has served."""
     stats = client.info("commandstats", target_nodes="all").values()
     return sum(node.get("cmdstat_get", {"calls": 0})["calls"] for node in stats)
 

@@ -1,4 +1,4 @@
-"""A cluster in a folder that other users may read and write."""
+"""File permissions of a cluster in a world-readable, world-writable directory."""
 
 import stat
 import subprocess

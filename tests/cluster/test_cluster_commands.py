@@ -1,4 +1,4 @@
-"""What CLUSTER commands answer, beside a real Valkey cluster: the same types, fields, words and errors."""
+"""`CLUSTER` replies compared with those of a real Valkey cluster: types, fields, values and errors."""
 
 import re
 from collections.abc import Iterator
@@ -21,7 +21,7 @@ RESP_VERSIONS = pytest.mark.parametrize("resp", [2, 3])
 
 @pytest.fixture(scope="module")
 def valkey() -> Iterator[ValkeyCluster]:
-    """Three primaries, the first with a replica."""
+    """A Valkey cluster of three primaries, the first of which has a replica."""
     running = ValkeyCluster()
     yield running
     running.stop()
@@ -29,7 +29,7 @@ def valkey() -> Iterator[ValkeyCluster]:
 
 @pytest.fixture
 def ports(cluster: LocalCluster, valkey: ValkeyCluster) -> tuple[int, int]:
-    """The first node of our cluster, and a node of Valkey's."""
+    """The ports of the first pycluster node and of a Valkey node."""
     return cluster.addresses[0][1], valkey.address.port
 
 
@@ -44,12 +44,12 @@ def ask_both(ports: tuple[int, int], *words: bytes, resp: int = 2) -> tuple[Fram
 
 
 def slots_entries(reply: Frame) -> list[tuple[bytes, bytes, Frame]]:
-    """Start, end and primary of each range."""
+    """Return the start, end and primary of each slot range."""
     return [(entry.items[0].text, entry.items[1].text, entry.items[2]) for entry in reply]
 
 
 def fields_of(reply: Frame) -> dict[bytes, Frame]:
-    """A map's fields, also where RESP2 flattens it into an array."""
+    """Return the fields of a map reply, including one that RESP2 flattens into an array."""
     return {name.text: value for name, value in zip(reply.items[::2], reply.items[1::2], strict=True)}
 
 
@@ -125,7 +125,7 @@ def test_scripts_are_answered_as_clients_are(ports: tuple[int, int], question: b
     ours, theirs = ask_both(ports, b"EVAL", script, b"0", question)
     assert ours.kind == theirs.kind != b"-"
     if question not in (b"INFO", b"LINKS"):
-        # Those count what is sent meanwhile.
+        # INFO and LINKS contain traffic counters, which change between calls.
         assert ours.raw == ask(ports[0], b"CLUSTER", question).raw
 
 
@@ -171,7 +171,7 @@ def test_a_replica_leads_a_shard_without_slots_and_gives_it_up_again(cluster: Lo
     (_, first), (_, last) = cluster.addresses[0], cluster.addresses[-1]
 
     def primary() -> bytes:
-        """Whom the last node follows, as the first one sees it."""
+        """Return the id of the last node's primary, as reported by the first node."""
         lines = ask(first, b"CLUSTER", b"NODES").text.splitlines()
         return next(line.split()[3] for line in lines if b":%d@" % last in line)
 

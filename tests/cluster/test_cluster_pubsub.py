@@ -1,4 +1,4 @@
-"""Messages reach subscribers on every node of a running cluster; shard channels stay within their shard."""
+"""Cluster pub/sub: messages reach subscribers on every node, and shard channels stay within their shard."""
 
 import os
 import signal
@@ -15,7 +15,7 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 HEARD_WITHIN_S = WAIT_TIMEOUT_S
 
-# The commands and subscribers of redis-py have no types.
+# redis-py's commands and `PubSub` objects are untyped.
 Node: TypeAlias = Any
 PubSub: TypeAlias = Any
 
@@ -30,7 +30,7 @@ def nodes(cluster: LocalCluster) -> Iterator[list[Node]]:
 
 
 def subscribed(node: Node, *channels: str, patterns: tuple[str, ...] = ()) -> PubSub:
-    """A subscriber, after the node has confirmed."""
+    """Subscribe, wait for the node's confirmations, and return the subscriber."""
     subscriber: PubSub = node.pubsub(ignore_subscribe_messages=False)
     if channels:
         subscriber.subscribe(*channels)
@@ -42,7 +42,7 @@ def subscribed(node: Node, *channels: str, patterns: tuple[str, ...] = ()) -> Pu
 
 
 def received(subscriber: PubSub, until: bytes) -> list[bytes]:
-    """What comes up to a message."""
+    """Return all messages received up to and including `until`."""
     messages: list[bytes] = []
     while not messages or messages[-1] != until:
         message = subscriber.get_message(timeout=HEARD_WITHIN_S)
@@ -132,7 +132,7 @@ def test_messages_flow_while_the_bus_is_replaced_and_the_next_one_knows_subscrip
         os.kill(pid, signal.SIGKILL)
         publisher = nodes[number]
         publisher.publish("news", f"without {number}")
-        # The next bus may take longer than a confirmation waits for it.
+        # A subscription may be confirmed before the new bus has started, so retry the publish.
         late = subscribed(nodes[number + 1], f"late.{number}")
         deadline_s = time.monotonic() + HEARD_WITHIN_S
         while late.get_message(timeout=0.05) is None:
@@ -162,7 +162,7 @@ def test_very_many_channels_are_known_to_all_when_they_are_confirmed(nodes: list
     nodes[0].publish(many[-1], "known")
     assert subscriber.parse_response() == [b"message", many[-1].encode(), b"known"]
     subscriber.close()
-    # The others forget it in the meantime; what is subscribed to now is known at once all the same.
+    # A new subscription takes effect immediately, even while other nodes are still removing the old ones.
     other = subscribed(nodes[2], many[0])
     nodes[0].publish(many[0], "at once")
     assert received(other, b"at once") == [b"at once"]
@@ -186,14 +186,15 @@ def test_nodes_sleep_again_after_subscriptions_and_acknowledged_writes(nodes: li
             for number in range(20):
                 pipeline.set(f"quiet:{number}", "", px=1)
             answers += pipeline.execute(raise_on_error=False)
-    # Each key has one primary, which has taken it, acknowledged in time or not; the others refuse it.
+    # Each key is accepted by exactly one primary, even if the acknowledgement times out. Other nodes reply
+    # MOVED.
     taken = [answer for answer in answers if not isinstance(answer, redis.exceptions.MovedError)]
     assert len(taken) == 20 + len(nodes)
     used_s = time.monotonic()
 
     def are_asleep() -> bool:
         rates = [node.info("stats")["instantaneous_eventloop_cycles_per_sec"] for node in nodes]
-        # All deadlines that this has set are over then.
+        # After 1.2 s, all timers set by the commands above have expired.
         return time.monotonic() - used_s > 1.2 and max(rates) < 200
 
     wait_until(are_asleep, "nodes' falling asleep")

@@ -1,4 +1,4 @@
-"""Replicas of a running cluster hold what their primaries do, whatever dies meanwhile."""
+"""Replicas in a running cluster converge with their primaries, whichever nodes crash."""
 
 import os
 import signal
@@ -20,14 +20,14 @@ KEYS = [f"key:{number}" for number in range(300)]
 
 @contextmanager
 def node(report: NodeReport) -> Iterator[Any]:
-    """A connection with one node that reads its own data."""
+    """Open a READONLY connection to one node, so that replicas serve their own data."""
     with redis.Redis(report.host, report.port, decode_responses=True, socket_timeout=10) as client:
         client.execute_command("READONLY")
         yield client
 
 
 def pairs(cluster: LocalCluster) -> list[tuple[NodeReport, NodeReport]]:
-    """Each replica with its primary."""
+    """Return a (primary, replica) pair for each replica."""
     nodes = cluster.status().nodes
     by_name = {each.name: each for each in nodes}
     return [(by_name[each.primary], each) for each in nodes if each.primary]
@@ -39,7 +39,7 @@ def digest(report: NodeReport) -> str:
 
 
 def wait_equal(cluster: LocalCluster) -> None:
-    """Return when every replica has the data of its primary; fails when that takes too long."""
+    """Wait until every replica has the same data as its primary, or fail on timeout."""
 
     def are_equal() -> bool:
         try:
@@ -59,14 +59,14 @@ def write(cluster: LocalCluster, value: str) -> None:
 
 
 def read(cluster: LocalCluster) -> set[str | None]:
-    """All values there are; None among them if a key is missing."""
+    """Return the distinct values of `KEYS`, including None if a key is missing."""
     with redis.RedisCluster(*cluster.address, decode_responses=True) as client:
         return {client.get(key) for key in KEYS}
 
 
 @pytest.fixture(scope="module")
 def replicated() -> Iterator[LocalCluster]:
-    """Three primaries with a replica each, which test may use DEBUG in."""
+    """Three primaries with one replica each, with the DEBUG command enabled."""
     with LocalCluster(nodes=6, replicas=1, settings={"enable-debug-command": "yes"}) as running:
         yield running
 

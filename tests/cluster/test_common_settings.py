@@ -1,4 +1,4 @@
-"""`config` and `acl`: all nodes have the same, also those that were down."""
+"""`config` and `acl`: cluster-wide settings and users reach all nodes, including those that were down."""
 
 import json
 import os
@@ -37,7 +37,7 @@ def test_all_nodes_have_a_setting_also_after_each_kind_of_end(up: Up, command_li
     assert said == "maxmemory is 512mb on all hosts now\nreplica-priority is 50 on all hosts now\n"
     assert [_value(port), _value(port + 1)] == [str(512 * MIB)] * 2
     assert _value(port, "replica-priority") == "50"
-    # A node's own value lasts until the next word for all, whatever it has kept.
+    # A per-node value lasts until the next cluster-wide change, even after CONFIG REWRITE.
     _node(port).config_set("maxmemory", "70mb")
     _node(port).config_rewrite()
     found = json.loads(command_line.succeed("config", "get", "maxmemory", "--json"))
@@ -54,7 +54,7 @@ def test_all_nodes_have_a_setting_also_after_each_kind_of_end(up: Up, command_li
     ]
     assert "is up already" in command_line.run("up", "--maxmemory", "400mb").stderr
     command_line.succeed("down")
-    # What starts a cluster gives it the same words as always.
+    # A start script passes the same options every time, so they must not override a cluster-wide setting.
     started = command_line.run("up", "--detach", "--maxmemory", "95mb")
     assert "maxmemory stays 400mb" in started.stderr
     assert [_value(port), _value(port + 1)] == [str(400 * MIB)] * 2
@@ -167,7 +167,7 @@ def test_users_are_the_same_on_all_nodes(up: Up, command_line: CommandLine) -> N
         assert _node(each).acl_users() == ["ada", "default", "eve"]
         assert _node(each, username="ada", password="hunter2").ping()
         assert "+set" in _node(each).acl_getuser("eve")["commands"]
-    # Another user's own rules at one node stay.
+    # Changing one user leaves another user's per-node rules in place.
     _node(port).execute_command("ACL", "SETUSER", "ada", "off")
     command_line.succeed("acl", "set", "bob", "off")
     listed = command_line.succeed("acl", "list")
@@ -194,7 +194,7 @@ def test_a_password_for_the_default_user_reaches_all_nodes(up: Up, command_line:
             _node(each).ping()
         assert _node(each, password="secret").ping()
     assert {node["state"] for node in command_line.status()["nodes"]} == {"serving"}
-    # `up` changes what all hosts have; what starts a cluster only says so.
+    # `up` changes the cluster-wide password of a running cluster, but only warns when it starts one.
     command_line.succeed("up", "--requirepass", "other")
     command_line.succeed("restart", str(port))
     for each in (port, port + 1):

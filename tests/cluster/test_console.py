@@ -1,4 +1,4 @@
-"""The console, as a browser asks for it."""
+"""The web console, tested over HTTP."""
 
 import base64
 import contextlib
@@ -26,7 +26,7 @@ ODD_KEY = "<img src=x onerror=alert(1)>"
 
 @pytest.fixture(scope="module")
 def line(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
-    """A primary and its replica, and the console at the port after theirs."""
+    """A primary and its replica, with the console on the next port."""
     line = CommandLine(tmp_path_factory.mktemp("console") / "data")
     port = free_port_range(3)
     words = ("--port", str(port), "--console-port", str(port + 2))
@@ -66,7 +66,7 @@ def test_it_shows_nodes_events_slow_commands_and_keys(line: CommandLine) -> None
     ]
     assert list(seen["slots_of"].values()) == ["0-16383"]
     assert seen["troubles"] == []
-    # The history has it a second later.
+    # The event appears in the history a second later.
     leads = f"{primary} leads 0-16383"
     wait_until(lambda: leads in [each["text"] for each in data(line)["events"]], "the first primary")
     wait_until(lambda: f"GET {ODD_KEY}" in [each["call"] for each in data(line)["slow"]], "the slow log")
@@ -158,7 +158,7 @@ def test_console_works_when_nodes_reach_maxclients(line: CommandLine) -> None:
 
 def test_it_listens_on_this_host_alone(line: CommandLine) -> None:
     with socket.socket() as other:
-        # The port is free at the host's other addresses.
+        # The bind succeeds only if the console does not listen on other addresses.
         other.bind(("127.0.0.2", line.config.console_port))
 
 
@@ -204,7 +204,7 @@ def test_hung_nodes_are_in_the_event_list(line: CommandLine) -> None:
     try:
         for plan in (primary, replica):
             processes[plan.node_id].send_signal(signal.SIGSTOP)
-        # The console cannot check logins while no node answers.
+        # The console cannot check logins while no node responds.
         restarts = line.path / RESTARTS_NAME
         spared = {(plan.name, SPARED) for plan in (primary, replica)}
         wait_until(

@@ -1,4 +1,4 @@
-"""A cluster comes up although one node's files are damaged or gone: another one has the same data."""
+"""A cluster starts although one node's files are corrupt or missing, if another node has the data."""
 
 import shutil
 from collections.abc import Callable
@@ -21,7 +21,7 @@ def test_a_replica_leads_where_the_primary_cannot_read_its_files(up: Up, command
     assert f"{port} keeps ending" in shown
     assert redis.Redis(port=port + 1).get("key") == b"value"
     assert command_line.status()["state"] == "degraded"
-    # Without them it gets everything from the other one.
+    # Without the corrupt file, the node starts and does a full sync.
     dump.unlink()
     wait_until(lambda: command_line.status()["state"] == "ok", "the node is back")
     command_line.succeed("down")

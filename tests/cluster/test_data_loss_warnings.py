@@ -17,7 +17,7 @@ CANCELLED = 130
 
 
 def on_terminal(line: CommandLine, answer: str, *words: str) -> tuple[int, str]:
-    """Run a command on a pseudo-terminal with `answer` typed ahead; returns its status and output."""
+    """Run a command on a pseudo-terminal with `answer` typed ahead. Return its status and output."""
     controller, terminal = os.openpty()
     try:
         os.write(controller, f"{answer}\n".encode())
@@ -67,7 +67,7 @@ def test_smaller_share_is_announced_and_needs_confirmation_on_a_terminal(command
         assert (len(command_line.config.nodes), command_line.config.common) == (1, {})
         assert (client.dbsize(), client.info("memory")["maxmemory"]) == (keys, 60 * MIB)
 
-        # A script gets the warning, and the estimate matches what is evicted.
+        # Without a terminal there is a warning but no prompt. Its estimate matches the amount evicted.
         added = command_line.run("add-node")
         assert (added.returncode, PROMPT in added.stderr) == (0, False)
         found = re.search(

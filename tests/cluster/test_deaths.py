@@ -1,4 +1,4 @@
-"""Processes of the tree that are killed: what comes back, and what must not be disturbed."""
+"""Killing processes of the supervision tree: each is restarted without disrupting the others."""
 
 import os
 import resource
@@ -24,7 +24,7 @@ def _kill(identity: ProcessIdentity) -> None:
 
 
 def _nursery_of(supervisor: ProcessIdentity) -> ProcessIdentity:
-    """The supervisor's only child."""
+    """Return the fork server, which is the supervisor's only child."""
     children = Path(f"/proc/{supervisor.pid}/task/{supervisor.pid}/children").read_text()
     (pid,) = map(int, children.split())
     nursery = ProcessIdentity.of(pid)
@@ -109,7 +109,7 @@ def test_status_and_down_work_without_a_supervisor(up: Up, command_line: Command
     before = command_line.pids()
     _kill(command_line.supervisor)
     assert command_line.pids() == before
-    # All nodes serve, but nobody would start one again.
+    # All nodes are serving, but nothing would restart one after a crash.
     shown, examined = command_line.run("status"), command_line.run("doctor")
     assert (shown.returncode, examined.returncode) == (1, 1)
     assert "no supervisor" in shown.stdout

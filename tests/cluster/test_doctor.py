@@ -1,4 +1,4 @@
-"""`doctor` on a real cluster: what it finds, what it mends, and what it leaves alone."""
+"""`doctor` on a real cluster: what it detects, what it fixes and what it leaves unchanged."""
 
 import json
 import shlex
@@ -31,7 +31,7 @@ def test_doctor_closes_a_slot_and_makes_a_lost_state_again(
     assert command_line.succeed("doctor") == "all is well\n"
     other = node.execute_command("CLUSTER MYID")
     taker: Any = redis.Redis(port=port + 1)
-    # Of two, the one that was changed is wrong. A restart brings back the password of the cluster.
+    # Of two nodes, the one that was changed is reported. A restart restores the cluster's password.
     for changed, name in ((taker, port + 1), (node, port)):
         changed.config_set("requirepass", "secret")
         said = command_line.run("doctor").stdout
@@ -59,12 +59,12 @@ def test_a_directory_without_a_cluster_is_wrong_input(command_line: CommandLine)
 
 
 def findings(line: CommandLine) -> list[Finding]:
-    """One pass of the checks, without the two seconds that `doctor` waits before its second pass."""
+    """Run the checks once, without the two-second wait and second pass of `doctor`."""
     return run_checks(line.directory, line.config, lambda command: format_command(command, line.path))
 
 
 def apply_remedy(line: CommandLine, problem: str) -> str:
-    """Wait for a finding that mentions `problem`, and run the command of its remedy; returns the command."""
+    """Wait for a finding that mentions `problem`, run the command of its remedy, and return the command."""
     found: list[Finding] = []
 
     def is_reported() -> bool:

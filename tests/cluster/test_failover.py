@@ -1,4 +1,4 @@
-"""Replicas that take over: after kills and stops, when they are asked to, and one after the other."""
+"""Replica promotion: after crashes and hangs, on `CLUSTER FAILOVER`, and in rolling restarts."""
 
 import itertools
 import json
@@ -25,23 +25,25 @@ Up = Callable[..., int]
 
 
 def report(command_line: CommandLine) -> ClusterReport:
-    """How the cluster is."""
+    """Return the cluster's status report."""
     return ClusterReport.from_plain(command_line.status())
 
 
 def node(command_line: CommandLine, port: int) -> NodeReport:
-    """One of its nodes."""
+    """Return the status of the node on `port`."""
     return next(each for each in report(command_line).nodes if each.port == port)
 
 
 def is_whole(command_line: CommandLine) -> bool:
-    """Whether all nodes serve, and all replicas follow."""
+    """Return whether all nodes are serving and all replication links are up."""
     nodes = report(command_line).nodes
     return all(each.state == "serving" and each.link in (None, "up") for each in nodes)
 
 
 def last_change(command_line: CommandLine, before: str) -> FailoverRecord:
-    """How a primary was replaced; it is written down when its successor has been written to."""
+    """Wait for the failover record of primary `before`, which is logged after the new primary's first
+    write.
+    """
     path = command_line.directory.path / HISTORY_NAME
 
     def passages() -> list[FailoverRecord]:
@@ -53,7 +55,7 @@ def last_change(command_line: CommandLine, before: str) -> FailoverRecord:
 
 @pytest.fixture
 def port(up: Up, command_line: CommandLine) -> int:
-    """The first port of a cluster with a replica for each of two primaries, whose copies are whole."""
+    """The first port of a cluster of two primaries, each with a fully synced replica."""
     port = up(nodes=4, replicas=1)
     wait_until(lambda: is_whole(command_line), "the first synchronisation")
     return port
@@ -61,14 +63,14 @@ def port(up: Up, command_line: CommandLine) -> int:
 
 @pytest.fixture
 def client(port: int) -> Iterator[Cluster[str]]:
-    """Knows all nodes, and waits for as long as a test may take."""
+    """A client seeded with all nodes, with a timeout long enough for any of these tests."""
     seeds = [("127.0.0.1", port + index) for index in range(4)]
     with Cluster("127.0.0.1", port, seeds=seeds, decode_responses=True, timeout_s=20) as cluster:
         yield cluster
 
 
 def keys_of(port: int, client: Cluster[str]) -> list[str]:
-    """Some keys that this node owns."""
+    """Return up to 20 keys in slots that the node on `port` owns."""
     slots = [
         (start, end) for start, end, primary, *_ in client.execute("CLUSTER", "SLOTS") if primary[1] == port
     ]
@@ -150,7 +152,10 @@ def test_a_replica_with_no_failover_leads_only_when_it_is_asked_to(
 
 
 def new_link(primary: redis.Redis, replica: redis.Redis) -> str:
-    """Have a replica connect again; its id at the primary. Over a Unix socket, all have the same address."""
+    """Force a replica to reconnect, and return its new client id on the primary.
+
+    The id is needed because all replicas have the same address over a Unix socket.
+    """
 
     def ids() -> set[str]:
         return {each["id"] for each in primary.client_list(_type="replica")}
@@ -173,7 +178,7 @@ def test_a_replica_whose_link_was_cut_does_not_take_over_and_each_write_is_confi
     wait_until(lambda: is_whole(command_line), "the copy on its new link")
     with primary.pipeline(transaction=False) as commands:
         commands.execute_command("CLIENT", "KILL", "ID", link_id)
-        # When it comes back, the backlog has no more of what it lacks: it waits for all data.
+        # Overrun the backlog, so that the replica must wait for a full resync when it reconnects.
         for _ in range(20):
             commands.set("large", bytes(100_000))
         commands.execute()
@@ -181,7 +186,7 @@ def test_a_replica_whose_link_was_cut_does_not_take_over_and_each_write_is_confi
     with ThreadPoolExecutor() as threads:
         asked = threads.submit(cut.execute_command, "CLUSTER", "FAILOVER")
         for count in itertools.count():
-            # An error if the other replica did not confirm it in time.
+            # Raises if the other replica does not acknowledge the write in time.
             primary.set("count", count)
             if asked.done():
                 break

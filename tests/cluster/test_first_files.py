@@ -1,4 +1,4 @@
-"""Saving and the append-only file, switched on while nodes serve: all data is on disk when `up` ends."""
+"""Enabling snapshots or the AOF on running nodes: all data is on disk when `up` returns."""
 
 import shutil
 import signal
@@ -13,14 +13,14 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.processes.process import wait_for_exit
 
 KEYS = 300
-# A file takes more than a second, which no command needs to end.
+# Makes a save take more than a second, which is longer than any command needs to exit.
 KEY_DELAY_US = 5_000
 FILL = "for i = 1, ARGV[1] do redis.call('SET', '{a}' .. i, i) end"
 
 
 @pytest.fixture
 def full_port(up: Callable[..., int], command_line: CommandLine) -> int:
-    """The port of a node with data of which no file has anything."""
+    """The port of a node whose data exists only in memory."""
     port = up(nodes=1)
     command_line.succeed("up", "--save", "")
     _node(port).eval(FILL, 0, KEYS)
@@ -33,7 +33,7 @@ def _node(port: int) -> Any:
 
 
 def _lose_all_processes(command_line: CommandLine) -> None:
-    """As in a power cut."""
+    """Kill the supervisor and all nodes, as a power failure would."""
     living = adoption.running_nodes(command_line.directory, command_line.config)
     nodes = [node.identity for node in living.values()]
     command_line.kill_supervisor()
@@ -63,7 +63,7 @@ def test_up_and_status_say_that_the_append_only_file_could_not_be_written(
         looked = command_line.run(command)
         assert looked.returncode == 1
         assert "could not rewrite its append-only file" in looked.stdout
-    # The same wish again is about the file again, whether there is room for it by now or not.
+    # Repeating the command retries the rewrite, whether or not the obstacle has been removed.
     again = command_line.run("up", "--appendonly", "yes")
     assert (again.returncode, "could not write its append-only file" in again.stderr) == (1, True)
     shutil.rmtree(in_the_way)
@@ -88,7 +88,7 @@ def test_a_first_dump_that_failed_is_written_when_saving_is_asked_for_again(
 
 
 def test_the_data_is_saved_when_up_has_switched_saving_on(full_port: int, command_line: CommandLine) -> None:
-    # What a node has loaded is no change to it, so no save point is ever reached.
+    # Loaded data does not count as changes, so no save point is ever reached.
     command_line.succeed("restart", str(full_port))
     _node(full_port).config_set("rdb-key-save-delay", KEY_DELAY_US)
     command_line.succeed("up", "--save", "3600 1")

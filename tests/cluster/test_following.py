@@ -1,4 +1,4 @@
-"""`history --follow`: what happens, as it happens."""
+"""`history --follow` streams cluster events as they occur."""
 
 import json
 import signal
@@ -25,7 +25,7 @@ def test_each_change_is_told_with_its_reason(up: Callable[..., int], command_lin
         assert following.stdout is not None
 
         def next_line(kind: str) -> dict[str, str]:
-            """Others may come before it."""
+            """Return the next event of this kind, skipping any others."""
             assert following.stdout is not None
             told: dict[str, str] = {}
             while told.get("kind", "passage" if told else "") != kind:
@@ -48,7 +48,7 @@ def test_each_change_is_told_with_its_reason(up: Callable[..., int], command_lin
         assert next_line("move")["text"] == f"slots 0-99 have moved from {port} to {newcomer}"
 
         command_line.succeed("restart", str(port))
-        # The new primary's own beginning may be told as late as this.
+        # The "started" event of the added primary may arrive this late.
         while (told := next_line("passage"))["reason"] == "started":
             pass
         assert (told["before"], told["after"], told["reason"]) == (str(port), str(port + 1), "handed over")

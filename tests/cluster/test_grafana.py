@@ -1,4 +1,4 @@
-"""The board and the alert rules in `deploy/grafana/`, with a real Prometheus."""
+"""The dashboard and alert rules in `deploy/grafana/`, tested with a real Prometheus."""
 
 import json
 import shutil
@@ -31,7 +31,7 @@ def program(name: str) -> str:
 
 @pytest.fixture
 def query(command_line: CommandLine, tmp_path: Path) -> Iterator[Callable[[str], list[Any]]]:
-    """Asks a Prometheus that reads the metrics of a primary and its replica."""
+    """A function that queries a Prometheus server which scrapes a primary and its replica."""
     prometheus = program("prometheus")
     port = free_port_range(4)
     metrics_port, web_port = port + 2, port + 3
@@ -63,11 +63,11 @@ def query(command_line: CommandLine, tmp_path: Path) -> Iterator[Callable[[str],
                 return found
         except urllib.error.HTTPError as exc:
             if exc.code == 503:
-                # It reads its own files first.
+                # Prometheus is still loading its storage.
                 return []
             raise AssertionError(f"{expression}: {exc.read().decode()}") from exc
         except urllib.error.URLError:
-            # It has only just begun.
+            # Prometheus is not listening yet.
             return []
 
     yield ask
@@ -107,7 +107,7 @@ FAULTS = {
 
 
 def scenario(series: dict[str, str], *alerts: str) -> dict[str, Any]:
-    """A promtool test: exactly these alerts fire after ten minutes of these series."""
+    """Return a promtool test that expects exactly these alerts to fire after ten minutes of these series."""
     expected = [{"labels": f'{{alertname="{alert}"}}', "value": 1} for alert in alerts]
     expression = 'count by (alertname) (ALERTS{alertstate="firing"})' if alerts else "ALERTS"
     return {

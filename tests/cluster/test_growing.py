@@ -1,4 +1,4 @@
-"""A cluster that is up gets more nodes and loses them again, while clients go on."""
+"""Adding and removing nodes and moving slots in a running cluster, under client load."""
 
 import itertools
 import json
@@ -29,7 +29,7 @@ KEYS, VALUE_BYTES = 150, 1_000_000
 
 
 def nodes_of(command_line: CommandLine) -> dict[str, dict[str, Any]]:
-    """How all nodes are, by name."""
+    """Return the status of every node, by name."""
     report = control.request_report(command_line.directory.control_socket)
     return {node["name"]: node for node in report.to_plain()["nodes"]}
 
@@ -49,7 +49,7 @@ def test_a_new_primary_and_its_replica_join_and_come_up_again_with_the_others(
     nodes = nodes_of(command_line)
     assert (nodes[primary]["role"], slot_count(nodes[primary])) == ("primary", 0)
     assert (nodes[replica]["role"], nodes[replica]["primary"]) == ("replica", primary)
-    # Any node sends clients to who has the slots.
+    # Even a node without slots redirects clients to the slot's owner.
     assert redis.RedisCluster("127.0.0.1", int(primary), decode_responses=True).get("kept") == "1"
     command_line.succeed("down")
     command_line.succeed("up", "--detach", "--nodes", "2", "--replicas", "1")
@@ -79,7 +79,9 @@ def test_a_node_that_was_joining_when_the_supervisor_died_joins_with_the_next(
 
 
 class Load:
-    """Clients that write and read their own keys until told to stop; no call may fail, nothing be lost."""
+    """Background clients that increment their own keys until stopped. No call may fail and no write be
+    lost.
+    """
 
     def __init__(self, port: int, *makers: Callable[[str, int], Any]) -> None:
         self._is_over = threading.Event()
@@ -109,7 +111,7 @@ class Load:
         return client, written
 
     def check(self) -> int:
-        """All is there that was written; returns how many calls there were."""
+        """Stop the clients, check that no write was lost, and return the number of calls."""
         self._is_over.set()
         calls = 0
         for worker in self._workers:
@@ -145,7 +147,7 @@ def test_ctrl_c_leaves_each_slot_with_one_owner_and_the_same_command_goes_on(
 ) -> None:
     port = up(nodes=2, replicas=0)
     client = Cluster("127.0.0.1", port)
-    # The last of the slots that move has so much in it that there is time for a signal.
+    # Make the last slot to migrate large enough to leave time for a signal.
     tag = next(str(number) for number in itertools.count() if key_slot(b"%d" % number) == SLOT_COUNT // 2 - 1)
     for number in range(KEYS):
         client.set(f"{{{tag}}}{number}", "x" * VALUE_BYTES)
@@ -166,7 +168,7 @@ def test_ctrl_c_leaves_each_slot_with_one_owner_and_the_same_command_goes_on(
 
 @pytest.fixture(scope="module")
 def small(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
-    """Two primaries with a replica each, and one without slots; wrong input leaves them as they are."""
+    """Two primaries with one replica each, and a third without slots. Invalid input must not change them."""
     line = CommandLine(tmp_path_factory.mktemp("small") / "data")
     port = free_port_range(8)
     line.succeed("up", "--detach", "--nodes", "4", "--replicas", "1", "--port", str(port), "--save", "")

@@ -1,4 +1,4 @@
-"""Hand-overs that follow each other at once, while replicas still look for their new primary."""
+"""Back-to-back switchovers, started while replicas are still reconnecting to their new primary."""
 
 import contextlib
 import itertools
@@ -14,13 +14,13 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 SWITCHOVERS = 30
 NOT_YET = ("no replica of this shard has all data", "You should send CLUSTER FAILOVER to a replica")
-"""Refusals that come at once, and pause no writes."""
+"""Rejections that are returned immediately and do not pause writes."""
 
 
 def count_up(client: Cluster[bytes], is_over: threading.Event) -> int:
     confirmed = 0
     while not is_over.is_set():
-        # The owner may change faster than a command can follow it; then nobody has executed that.
+        # The primary may change faster than the client can follow redirects. The command has then not run.
         with contextlib.suppress(TooManyRedirectsError):
             client.incr("count")
             confirmed += 1

@@ -1,4 +1,4 @@
-"""`hotkeys` names the most used and the biggest keys of a cluster."""
+"""`hotkeys` lists the most accessed and the biggest keys of a cluster."""
 
 import json
 from base64 import b64decode

@@ -1,4 +1,4 @@
-"""`pycluster import` from real servers, into a cluster, while clients write to the source."""
+"""`pycluster import` from real servers into a cluster, while clients write to the source."""
 
 import signal
 import subprocess
@@ -41,7 +41,7 @@ def _cluster_is_ok(client: Any) -> bool:
 
 
 def write_on(port: int, done: threading.Event) -> None:
-    """Write to a source until told to end; what is paused waits."""
+    """Write to a source until `done` is set. Writes block while the source is paused."""
     with redis.Redis(port=port) as client:
         for turn in range(1_000_000):
             if done.is_set():
@@ -70,7 +70,7 @@ def run_import(source: str, cluster: LocalCluster, *words: str) -> subprocess.Co
 async def import_here(
     source: Any, cluster: LocalCluster, write: Callable[[], object], *, plan: ImportPlan
 ) -> VerificationResult:
-    """Import in this process, and write when the cluster follows the source."""
+    """Run an import in this process, and call `write` once the cluster is replicating from the source."""
     end_wanted = trio.Event()
     port = source.connection_pool.connection_kwargs["port"]
     async with AsyncCluster("127.0.0.1", port) as here, AsyncCluster(*cluster.address) as there:
@@ -78,7 +78,7 @@ async def import_here(
 
 
 class WriteWhileFollowed(PlainProgress):
-    """Writes as soon as the cluster follows the source, then has the import end."""
+    """A progress reporter that calls `write` once replication starts, then requests the cut-over."""
 
     def __init__(self, write: Callable[[], object], end_wanted: trio.Event) -> None:
         super().__init__()
@@ -111,7 +111,7 @@ def test_a_server_that_is_written_to_is_copied_whole(
         ended = run_import(f"redis://127.0.0.1:{port}", cluster, "--cut-over", "--pause", "300")
         assert ended.returncode == 0, ended.stderr + ended.stdout
         assert "both sides are equal" in ended.stdout
-        # The source is still paused: what is read there is what was proven.
+        # The source is still paused, so it holds exactly the data that was verified.
         assert_equal(source, target)
         done.set()
         source.client_unpause()
@@ -135,7 +135,7 @@ def test_a_server_with_tls_is_copied(tmp_path: Path, cluster: LocalCluster, targ
 
 
 def test_the_cluster_of_a_directory_lets_its_import_in(tmp_path: Path) -> None:
-    """Without ``--to``, the import logs in as the cluster's own processes do, whatever its users are."""
+    """Without `--to`, the import authenticates as the cluster's internal user, regardless of its ACLs."""
     settings = {"requirepass": "theirs", **Authority.make(tmp_path / "authority").certify("host")}
     with (
         server(str(oracle_binary()), tmp_path) as source,
@@ -160,14 +160,14 @@ def test_a_cluster_of_one_is_copied(tmp_path: Path, cluster: LocalCluster, targe
         ended = run_import(f"redis://127.0.0.1:{port}", cluster)
         assert ended.returncode == 0, ended.stderr + ended.stdout
         assert_equal(source, target)
-        # The pause is over.
+        # The source is no longer paused.
         assert source.set("key:0", "again")
 
 
 async def test_keys_of_a_slot_that_the_source_empties_go(
     tmp_path: Path, cluster: LocalCluster, target: Any
 ) -> None:
-    """Valkey replicates that as it is, and names no key."""
+    """Valkey replicates `CLUSTER FLUSHSLOT` verbatim, without listing the deleted keys."""
     with server(str(oracle_binary()), tmp_path, "--cluster-enabled", "yes") as source:
         source.execute_command("CLUSTER", "ADDSLOTSRANGE", 0, 16_383)
         wait_until(lambda: _cluster_is_ok(source), "a cluster")
@@ -242,7 +242,7 @@ def test_a_transaction_arrives_as_a_whole(tmp_path: Path, cluster: LocalCluster,
 def test_an_import_goes_on_after_its_links_were_cut(
     tmp_path: Path, cluster: LocalCluster, target: Any, backlog: str, resyncs: int
 ) -> None:
-    """The source sends what was missed, or everything again if it has not kept that."""
+    """The source does a partial resync, or a full one if its backlog was overrun."""
     with server(str(oracle_binary()), tmp_path, "--repl-backlog-size", backlog) as source, Proxy() as proxy:
         fill(source)
         proxy.target = source.connection_pool.connection_kwargs["port"]
@@ -303,7 +303,7 @@ def test_a_cluster_that_evicts_what_it_is_given_ends_the_import(tmp_path: Path) 
         pipeline.execute()
         url = f"redis://127.0.0.1:{source.connection_pool.connection_kwargs['port']}"
         _assert_refused(run_import(url, small), "the cluster is full")
-        # The source is as it was.
+        # The source still accepts writes.
         assert source.set("key:0", "again")
 
 
@@ -312,7 +312,7 @@ async def test_commands_that_were_renamed_or_that_the_cluster_lacks_are_followed
 ) -> None:
     lacks = {b"rpush", b"incrby", b"zunionstore", b"sort"}
     read_table = CommandTable.from_reply
-    # As there is no server with more commands, some of the cluster's are hidden from the import.
+    # No available server has commands that the cluster lacks, so hide some of the cluster's from the import.
     monkeypatch.setattr(
         CommandTable,
         "from_reply",
@@ -328,9 +328,9 @@ async def test_commands_that_were_renamed_or_that_the_cluster_lacks_are_followed
                 source.incrby(f"counter:{number % 7}", 5)
             source.zadd("board", {"a": 1})
             source.zunionstore("copy of the board", ["board"])
-            # Only a server knows the keys of this one.
+            # The keys of SORT can only be determined by a server.
             source.sort("list", alpha=True, store="sorted")
-            # What is over is deleted by a name that no client may use.
+            # The expiry is replicated as DEL, which is disabled for clients here.
             source.pexpire("key:1", 1)
 
         source.rpush("list", "first")

@@ -1,4 +1,4 @@
-"""LocalCluster and the pytest fixtures: clusters for other people's tests."""
+"""`LocalCluster` and the pytest fixtures, which provide clusters for users' tests."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""Nodes that were started one by one, and meet: as redis-cli and other tools make clusters."""
+"""Separately started nodes form a cluster with `CLUSTER MEET`, as redis-cli and other tools do it."""
 
 import json
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ PASSWORD = "a password"
 
 @pytest.fixture
 def nodes(tmp_path: Path) -> Iterator[list[tuple[Any, int, int]]]:
-    """Two of them, each with its port and that of its bus."""
+    """Two separate nodes, each as (client, port, bus port)."""
     port = free_port_range(4)
     with ExitStack() as stack:
         yield [

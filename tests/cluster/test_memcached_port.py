@@ -1,4 +1,4 @@
-"""A port for memcached's clients: a running cluster gets it, keeps it and loses it."""
+"""Memcached ports: adding one to a running cluster, keeping it across restarts, and removing it."""
 
 import os
 import re
@@ -19,7 +19,7 @@ from pycluster.supervisor.wording import pluralize
 
 
 def client_of(port: int) -> pymemcache.Client:
-    """A client that knows nothing of clusters."""
+    """Return a plain memcached client, which is not cluster-aware."""
     return pymemcache.Client(("127.0.0.1", port), timeout=30)
 
 

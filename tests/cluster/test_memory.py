@@ -1,4 +1,4 @@
-"""How the memory of a host is shared while a cluster is up and grows; what a plain port has of its own."""
+"""How a host's memory is divided as a running cluster grows, and per-port limits of plain ports."""
 
 from collections.abc import Callable
 from typing import Any
@@ -11,7 +11,7 @@ MIB = 1 << 20
 
 
 def limit(port: int) -> tuple[int, str]:
-    """What a node says to those who ask it: its limit in MiB, and its policy."""
+    """Return the `maxmemory` in MiB and the eviction policy that a node reports."""
     with redis.Redis(port=port, decode_responses=True) as client:
         info: Any = client.info("memory")
         settings = client.config_get("maxmemory*")
@@ -51,7 +51,7 @@ def test_each_plain_port_has_memory_and_policy_of_its_own_and_the_others_share_t
     ]
     assert limit(port)[0] == 50
     command_line.succeed("config", "unset", "maxmemory")
-    # What each has follows their number, and what the port takes.
+    # Each node's share depends on the number of nodes and on the port's own limit.
     command_line.succeed("add-node", "--replicas", "0")
     assert [limit(each)[0] for each in (port, port + 1, jobs, cache)] == [30, 30, 30, 60]
     command_line.succeed("up", "--plain-port", f"{cache},maxmemory=100mb")
@@ -64,7 +64,7 @@ def test_each_plain_port_has_memory_and_policy_of_its_own_and_the_others_share_t
     after = command_line.pids()
     assert {name: after[name] for name in before} == before
     assert "% of 20 MiB  allkeys-s3fifo" in command_line.run("status").stdout
-    # Jobs are not evicted when the cache ends.
+    # Leaving cache mode must not make the job queue's port evict.
     told = command_line.run("up", "--maxmemory", "30mb", "--maxmemory-policy", "allkeys-lru")
     assert f"port {jobs} keeps noeviction, as a setting of its own" in told.stderr
     assert [limit(each) for each in (port, jobs)] == [(30, "allkeys-lru"), (30, "noeviction")]

@@ -1,4 +1,4 @@
-"""`/metrics`, as Prometheus and people with a browser read it."""
+"""The `/metrics` endpoint, as read by Prometheus and by browsers."""
 
 import base64
 import http.client
@@ -22,10 +22,10 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.provisioning.ports import free_port_range
 
 EXPORTER_SERIES = Path(__file__).parents[1] / "data" / "redis_exporter.txt"
-"""What redis_exporter 1.99 shows of a Valkey 9.1 in a cluster: each series with the names of its labels."""
+"""The series, with label names, that redis_exporter 1.99 exports for Valkey 9.1 in cluster mode."""
 OF_FORKS_AND_MODULES = ("redis_module_", "redis_scripting_engine")
 NOT_HERE = {
-    # Nodes have no connections of that kind with each other.
+    # Nodes have no such connections to each other.
     *(f"redis_cluster_stats_{what}bytes_received" for what in ("", "module_", "pubsub_")),
     *(f"redis_cluster_stats_{what}bytes_sent" for what in ("", "module_", "pubsub_")),
     "redis_tls_ca_cert_expires_in_seconds",
@@ -33,12 +33,12 @@ NOT_HERE = {
     "redis_tls_certificate_info",
 }
 OF_VALKEY_ALONE = {"valkey_release_stage"}
-"""A label of ``redis_instance_info``."""
+"""A Valkey-only label of `redis_instance_info`."""
 
 
 @pytest.fixture(scope="module")
 def line(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
-    """Two nodes, a primary and its replica, and their metrics at the port after theirs."""
+    """A primary and its replica, with the metrics endpoint on the next port."""
     line = CommandLine(tmp_path_factory.mktemp("metrics") / "data")
     port = free_port_range(3)
     words = ("--port", str(port), "--metrics-port", str(port + 2), "--appendonly", "yes")
@@ -57,7 +57,7 @@ def get(line: CommandLine, path: str = "/metrics", login: str = "") -> tuple[int
 
 
 def samples(text: str) -> dict[str, dict[tuple[tuple[str, str], ...], float]]:
-    """By name and labels."""
+    """Parse the exposition format into values by metric name and labels."""
     found: dict[str, dict[tuple[tuple[str, str], ...], float]] = {}
     for family in text_string_to_metric_families(text):
         for each in family.samples:
@@ -91,7 +91,7 @@ def test_each_series_of_redis_exporter_is_there(line: CommandLine) -> None:
 
 
 def series_of(line: str) -> tuple[str, frozenset[str]]:
-    """A sample's name, and the names of its labels."""
+    """Return a sample's metric name and label names."""
     name, _, rest = line.partition("{")
     return name.split()[0], frozenset(re.findall(r'(?:^|,)(\w+)="', rest))
 
@@ -112,7 +112,7 @@ def test_promtool_reads_it(line: CommandLine) -> None:
     if promtool is None:
         pytest.skip("promtool is missing (Debian: apt install prometheus)")
     done = subprocess.run([promtool, "check", "metrics"], input=get(line)[1], text=True, capture_output=True)
-    # 3: it finds fault with names, which are redis_exporter's.
+    # Status 3 is for lint warnings about metric names, which are those of redis_exporter.
     assert done.returncode in (0, 3), done.stderr
     assert "error while linting" not in done.stderr
 
@@ -190,7 +190,7 @@ def test_a_node_that_hangs_is_not_up(line: CommandLine) -> None:
     is_up = (("instance", f"127.0.0.1:{replica.port}"),)
     node.identity.send_signal(signal.SIGSTOP)
     wait_until(lambda: samples(get(line)[1])["redis_up"][is_up] == 0, "it is not up")
-    # It may have been replaced by now.
+    # The node may already have been replaced.
     node.identity.send_signal(signal.SIGCONT)
 
 

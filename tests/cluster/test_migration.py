@@ -1,4 +1,4 @@
-"""Slots that move between shards of a running cluster, with all keys, while clients use them."""
+"""Slot migration between the shards of a running cluster, under client load."""
 
 import os
 import signal
@@ -23,35 +23,35 @@ MOVED = SlotRange(0, 5_000)
 
 
 class Counting(Protocol):
-    """What the clients of both kinds have in common."""
+    """The interface shared by our client and redis-py's."""
 
     def incr(self, name: str) -> Any:
-        """Add one."""
+        """Increment a key."""
 
 
 @pytest.fixture
 def cluster() -> Iterator[LocalCluster]:
-    """Two primaries with a replica each."""
+    """Two primaries with one replica each."""
     with LocalCluster(nodes=4, replicas=1, settings={"enable-debug-command": "yes"}) as running:
         yield running
 
 
 @pytest.fixture
 def client(cluster: LocalCluster) -> Iterator[Cluster[str]]:
-    """Knows all nodes, and waits for as long as a test may take."""
+    """A client seeded with all nodes, with a timeout long enough for any of these tests."""
     with Cluster(*cluster.address, seeds=cluster.addresses, decode_responses=True, timeout_s=20) as client:
         yield client
 
 
 def ports(cluster: LocalCluster) -> tuple[int, int]:
-    """Of the two primaries: who has the lowest slots comes first."""
+    """Return the ports of the two primaries, starting with the one that owns the lowest slots."""
     primaries = [node for node in cluster.status().nodes if node.role == "primary"]
     first, second = sorted(primaries, key=lambda node: node.port)
     return first.port, second.port
 
 
 def fill(client: Cluster[str]) -> None:
-    """Keys of several types, some with an expiry; a replica has them all."""
+    """Write keys of several types, some with an expiry."""
     with client.pipeline() as pipeline:
         for number in range(KEYS):
             pipeline.set(f"key:{number}", f"value {number}" * 10, ex=3_600 if number % 3 else None)
@@ -63,7 +63,7 @@ def fill(client: Cluster[str]) -> None:
 
 
 def contents(client: Cluster[str]) -> list[object]:
-    """All that was filled in."""
+    """Read back everything that `fill` wrote."""
     with client.pipeline() as pipeline:
         for number in range(KEYS):
             pipeline.get(f"key:{number}")
@@ -76,8 +76,11 @@ def contents(client: Cluster[str]) -> list[object]:
 
 @contextmanager
 def load(*clients: Counting) -> Iterator[Callable[[], dict[str, int]]]:
-    """Each client counts up keys of its own meanwhile; gives how far each key should be, once they have
-    stopped. An error that a client sees is raised at the end."""
+    """Have each client increment its own keys in a background thread.
+
+    Yields a function that stops the clients and returns the expected value of each key, or raises the first
+    error that a client saw.
+    """
     counts: dict[str, int] = {}
     errors: list[BaseException] = []
     over = threading.Event()
@@ -114,7 +117,7 @@ def load(*clients: Counting) -> Iterator[Callable[[], dict[str, int]]]:
 
 
 def digests(cluster: LocalCluster) -> list[set[str]]:
-    """What the nodes of each shard hold, in a few digits; equal nodes have one digest."""
+    """Return the set of `DEBUG DIGEST` values of each shard. Nodes with equal data share one digest."""
     found: dict[tuple[str, ...], set[str]] = {}
     for node in cluster.status().nodes:
         with redis.Redis(node.host, node.port, decode_responses=True) as connection:
@@ -124,12 +127,12 @@ def digests(cluster: LocalCluster) -> list[set[str]]:
 
 
 def are_copies_equal(cluster: LocalCluster) -> bool:
-    """Whether replicas have what their primaries have."""
+    """Return whether all replicas have the same data as their primaries."""
     return all(len(each) == 1 for each in digests(cluster))
 
 
 def keys_at(cluster: LocalCluster, port: int) -> int:
-    """How many keys a node says that it has."""
+    """Return the node's DBSIZE."""
     with redis.Redis("127.0.0.1", port) as connection:
         return int(connection.dbsize())
 
@@ -194,7 +197,7 @@ LONG_STREAM = (
     "XTRIM {b}long MINID 600-1",
     "XDEL {b}long 650-1 702-1 1100-1 1500-1",
 )
-"""Is sent in several parts, and so are the pending entries that are gone."""
+"""This stream is migrated in several chunks, as are its pending entries that were deleted."""
 
 
 def test_a_key_of_each_type_is_the_same_after_it_has_moved(
@@ -211,13 +214,15 @@ def test_a_key_of_each_type_is_the_same_after_it_has_moved(
             pipeline.execute()
         for line in EACH_TYPE + STREAM + LONG_STREAM:
             reader.execute(*line.split())
-        # This one is used so much that nothing the test does makes it more.
+        # The LFU counter is saturated, so the test's own accesses cannot change it.
         payload = reader.execute("DUMP", "{b}string")
         reader.execute("RESTORE", "{b}popular", "0", payload, "FREQ", "255")
         keys = {line.split()[1] for line in EACH_TYPE}
 
         def details() -> list[object]:
-            """What clients can find out of the keys, without what goes on by itself."""
+            """Return everything that clients can observe about the keys, except values that change over
+            time.
+            """
             return [
                 *(
                     (key, reader.execute(*question, key))
@@ -272,7 +277,7 @@ def test_slots_stay_whole_when_whoever_wants_them_to_move_gives_up(
     with SlotTransfer(cluster.directory, (transfer_between(client, first, second, MOVED),)) as transfer:
         transfer.wait_begun()
     assert contents(client) == expected
-    # It may have moved in this very moment; then all of it has.
+    # The migration may have completed just before the cancellation, in which case all keys moved.
     wait_until(lambda: are_copies_equal(cluster), "replicas having what their primaries have")
     owner = next(each for each in client.execute("CLUSTER", "SLOTS") if each[0] <= 100 <= each[1])
     assert (owner[2][1] == second) == (keys_at(cluster, second) > before)
@@ -297,7 +302,7 @@ def test_a_target_without_enough_memory_says_so_and_all_stays_as_it_was() -> Non
         ):
             transfer.wait()
         assert (keys_at(cluster, first), keys_at(cluster, second)) == before
-        # What has arrived is hidden, and goes a little at a time.
+        # The keys that already arrived are hidden and freed incrementally.
         with redis.Redis(port=second) as target:
             wait_until(
                 lambda: target.info("memory")["used_memory"] < 23 << 20, "the room that these keys took"

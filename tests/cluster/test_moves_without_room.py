@@ -1,4 +1,4 @@
-"""`move-slots` to a node that evicts, and has keys that it may not evict."""
+"""`move-slots` to a node that has an eviction policy but holds keys that it cannot evict."""
 
 import redis
 from support.command_line import COMMAND_TIMEOUT_S
@@ -14,7 +14,7 @@ def test_a_move_that_evicting_makes_no_room_for_is_refused_before_anything_is_ev
         LocalCluster(nodes=2, replicas=0, maxmemory="12mb", settings=SETTINGS) as cluster,
         redis.RedisCluster(*cluster.address) as client,
     ):
-        # {b} is slot 3300, and {a} of the other node.
+        # {b} hashes to slot 3300, and {a} to a slot on the other node.
         for prefix, count in (("{b}cached:", 700), ("{a}job:", 550), ("{a}cached:", 250)):
             for number in range(count):
                 client.set(f"{prefix}{number}", "x" * 10_000)

@@ -1,4 +1,4 @@
-"""`pycluster node`: one node alone, run as redis-server would be."""
+"""`pycluster node`: a standalone node, started like redis-server."""
 
 import json
 import signal
@@ -24,7 +24,7 @@ def _node(*words: str) -> Iterator[tuple[subprocess.Popen[str], redis.Redis]]:
     command = [*pycluster(), "node", "--port", str(port), *words]
     with running(command, stderr=subprocess.PIPE) as process:
         assert process.stderr is not None
-        # It logs once it listens.
+        # The node logs a line once it is listening.
         assert "listening" in process.stderr.readline()
         with redis.Redis(port=port, decode_responses=True) as client:
             yield process, client
@@ -111,7 +111,7 @@ def test_logs_go_where_and_in_the_form_that_was_asked_for(tmp_path: Path) -> Non
     with running([*pycluster(), *words], stderr=subprocess.PIPE) as process:
         with redis.Redis(port=port, retry=Retry(ExponentialBackoff(cap=0.2), retries=100)) as client:
             assert client.ping()
-            # As logrotate does; the engine's own lines follow as well.
+            # Rename the log as logrotate does. The engine's own lines must also go to the new file.
             old = log_file.rename(tmp_path / "node.log.1")
             home.rmdir()
             with pytest.raises(redis.ResponseError):
@@ -159,7 +159,7 @@ def test_a_directory_has_one_owner(tmp_path: Path) -> None:
             done = CommandLine(tmp_path).run("node", "--port", "0", *words)
             assert done.returncode == 1
             assert f"another node runs in {tmp_path}" in done.stderr
-        # Nobody has asked this one for files.
+        # This node was given no persistence options, so it may share the directory.
         with _node("--dir", str(tmp_path)) as (_, other):
             assert other.config_get("save") == {"save": ""}
             with pytest.raises(redis.ResponseError, match="Unable to turn on AOF"):
@@ -167,7 +167,7 @@ def test_a_directory_has_one_owner(tmp_path: Path) -> None:
             with pytest.raises(redis.ResponseError):
                 other.bgsave()
         assert client.set("key", "value")
-        # A dead process owns nothing.
+        # The directory lock is released when the process dies.
         process.kill()
         process.wait()
     with _node("--dir", str(tmp_path), "--appendonly", "yes") as (_, client):

@@ -1,4 +1,4 @@
-"""`pycluster backup` and `import` while the keys of a slot are moved one by one."""
+"""`pycluster backup` and `import` during a key-by-key slot migration (`MIGRATE`)."""
 
 import sys
 from collections.abc import Callable, Iterator
@@ -29,12 +29,12 @@ from pycluster.transfer.errors import SourceError
 
 SLOT = 3300
 KEYS = [f"{{b}}{number}" for number in range(10)]
-"""All are in that slot."""
+"""All of these keys hash to `SLOT`."""
 
 
 @attrs.frozen
 class Pair:
-    """The owner of the slot, and another primary."""
+    """The source (`old`) and the target (`new`) primary of a slot migration."""
 
     old: Any
     new: Any
@@ -75,7 +75,7 @@ def ours() -> Iterator[Pair]:
 
 @pytest.fixture(scope="module")
 def theirs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    """The second one is new, and has no slots."""
+    """Two Redis servers. The second has just joined and owns no slots."""
     with ExitStack() as stack:
         start = partial(server, installed("redis-server"))
         old, new = (
@@ -131,7 +131,7 @@ def assert_all_are_restored(folder: Path, target: LocalCluster) -> None:
 def around_first_image(
     monkeypatch: pytest.MonkeyPatch, pair: Pair, before: Callable[[], None], after: Callable[[], None]
 ) -> None:
-    """Have something happen just before the first image of the owner's shard begins, and just after."""
+    """Call `before` and `after` around the start of the first snapshot of the source shard."""
     begin, turns = snapshotter.Snapshotter._start_snapshot, [True]
 
     def begin_amid(self: snapshotter.Snapshotter, origin: Any, primary: Address) -> SnapshotLink:
@@ -151,7 +151,7 @@ def test_a_slot_that_was_left_open_is_backed_up_whole(
 ) -> None:
     pair.open()
     pair.move(KEYS[:6])
-    # What a MIGRATE leaves that has timed out: clients see the owner's.
+    # A timed-out MIGRATE leaves the key on both nodes. Clients see the value on the source.
     pair.old.set(KEYS[9], "older")
     pair.move(KEYS[9:], "COPY")
     pair.old.set(KEYS[9], "value")

@@ -1,4 +1,4 @@
-"""Clients of other people on a whole cluster: redis-cli, redis-benchmark and redis-py."""
+"""Third-party clients against a cluster: redis-cli, redis-benchmark and redis-py."""
 
 import subprocess
 
@@ -15,7 +15,7 @@ REQUESTS = 20_000
 
 
 def _run_tool(name: str, *words: str, stdin: str = "") -> str:
-    """Run a program of Debian's redis-tools and return what it printed."""
+    """Run a program from Debian's redis-tools and return its output."""
     done = subprocess.run(
         [installed(name), *words],
         input=stdin,
@@ -39,7 +39,7 @@ def _a_key_in_every_slot() -> list[str]:
 
 def test_redis_cli_follows_redirections_across_nodes(cluster: LocalCluster) -> None:
     port = str(cluster.addresses[0][1])
-    # Keys of all three primaries.
+    # The keys cover all three primaries.
     assert {key_slot(key) * 3 // SLOT_COUNT for key in (b"a", b"b", b"c", b"d")} == {0, 1, 2}
     writes = "".join(f"SET {key} value-{key}\n" for key in "abcd")
     assert _run_tool("redis-cli", "-c", "-p", port, stdin=writes).count("OK") == 4

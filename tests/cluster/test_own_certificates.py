@@ -1,4 +1,4 @@
-"""`up --tls` has the cluster make its certificates, also while it is up, and in whatever folder it is."""
+"""`up --tls` generates certificates, even for a running cluster, and they survive moving its directory."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -12,7 +12,7 @@ Up = Callable[..., int]
 
 
 def by_tls(port: int, path: Path) -> bool:
-    """Whether a node answers by TLS that this folder's authority vouches for."""
+    """Return whether a node responds over TLS with a certificate signed by the CA in `path`."""
     authority = str(path / "tls" / "ca.crt")
     with redis.Redis(port=port, ssl=True, ssl_ca_certs=authority, ssl_check_hostname=True) as client:
         return bool(client.ping())

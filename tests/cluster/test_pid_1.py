@@ -34,7 +34,7 @@ trio.run(main)
 
 
 def children(parent: int) -> dict[int, bytes]:
-    """The command line of each child, by pid; a zombie's is empty."""
+    """Return the command line of each child by pid. A zombie's command line is empty."""
     found = {}
     for folder in Path("/proc").glob("[0-9]*"):
         try:

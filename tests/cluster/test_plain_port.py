@@ -1,4 +1,4 @@
-"""The plain port: programs that know nothing of clusters use it, and go on when a primary dies."""
+"""The plain port serves clients that are not cluster-aware, and stays available when its primary dies."""
 
 import os
 import signal
@@ -26,14 +26,14 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
-    """Two nodes with slots, and two behind a plain port."""
+    """Two nodes for the slots, and two for a plain port."""
     with LocalCluster(nodes=2, replicas=1, plain_port=0) as running:
         yield running
 
 
 @pytest.fixture
 def client(cluster: LocalCluster) -> Iterator[redis.Redis]:
-    """A client with its default retries, which it has unless it is made from a URL."""
+    """A client with redis-py's default retries, which a client created from a URL would not have."""
     port = urlsplit(cluster.plain_url).port
     assert port is not None
     with redis.Redis(port=port, decode_responses=True) as made:
@@ -43,10 +43,10 @@ def client(cluster: LocalCluster) -> Iterator[redis.Redis]:
 
 @pytest.fixture
 def alone(tmp_path: Path) -> Iterator[redis.Redis]:
-    """A Valkey that knows nothing of all this."""
+    """A standalone Valkey server."""
     port = free_port()
     command = [str(oracle_binary()), "--port", str(port), "--save", "", "--dir", str(tmp_path)]
-    # Otherwise it waits five seconds for more replicas before it sends anything.
+    # By default Valkey waits five seconds for more replicas before it starts a full sync.
     command += ["--repl-diskless-sync-delay", "0"]
     with running(command, stdout=subprocess.DEVNULL), redis.Redis(port=port) as made:
         wait_until(lambda: bool(made.ping()), "the start of a server")
@@ -75,7 +75,7 @@ def test_clients_go_on_when_the_owner_dies_and_new_ones_are_never_refused(
     is_over = threading.Event()
 
     def count() -> int:
-        """Increment for as long as the owners die."""
+        """Keep incrementing while primaries are killed, and return the number of calls."""
         calls = 0
         while not is_over.is_set():
             client.incr("count")
@@ -83,7 +83,7 @@ def test_clients_go_on_when_the_owner_dies_and_new_ones_are_never_refused(
         return calls
 
     def connect() -> list[bytes]:
-        """Come anew for each command; what the server said other than PONG."""
+        """PING over a new connection each time, and return the replies that were not PONG."""
         replies = []
         port = client.connection_pool.connection_kwargs["port"]
         while not is_over.is_set():
@@ -104,9 +104,9 @@ def test_clients_go_on_when_the_owner_dies_and_new_ones_are_never_refused(
                 wait_until(lambda: client.info("replication")["connected_slaves"] == 1, "a replica again")
         finally:
             is_over.set()
-    # Each owner may have taken its last write with it: the cluster confirms writes at once.
+    # Replication is asynchronous, so each killed primary may lose its last write.
     assert client.incrby("count", 0) >= counted.result() - 2 > 0
-    # A connection whose command had arrived when the owner died was cut; no other one is.
+    # Only a connection whose command had reached a dying primary is reset.
     assert len(connected.result()) <= 2
 
 
@@ -179,7 +179,7 @@ def test_a_planned_change_answers_what_clients_have_sent(cluster: LocalCluster, 
         popped = pool.submit(blocked.blpop, ["nothing"])
         wait_until(lambda: client.info("clients")["blocked_clients"] == 1, "blocking")
         restarted = pool.submit(cluster.restart, owner)
-        # As if its time was over, without an error.
+        # The blocked command returns as if it had timed out, without an error.
         assert popped.result(WAIT_TIMEOUT_S) is None
         for number in range(200):
             client.rpush("list", number)
@@ -220,6 +220,6 @@ def test_a_server_moves_there_with_all_its_databases(
     told = line.succeed("import", source, "--plain-port", plain_port, "--replace")
     assert "100 in database 0, 100 in database 5, 100 in database 15" in told
     assert (client.get("old"), client.get("0-7")) == (None, "7")
-    # It leads again, and so does the source.
+    # Both the target and the source accept writes again.
     client.set("new", 1)
     alone.set("new", 1)

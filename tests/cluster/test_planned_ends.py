@@ -1,4 +1,4 @@
-"""What a planned end of a node keeps while its cluster lives, where `save` would keep nothing."""
+"""Data that survives a planned node shutdown in a running cluster, even with `save` disabled."""
 
 import os
 import signal
@@ -18,7 +18,7 @@ def _node(port: int) -> Any:
 
 
 def _has(port: int, key: str) -> bool:
-    """Whether a node serves, and has the key."""
+    """Return whether the node is serving and has the key."""
     try:
         return bool(_node(port).get(key) == "value")
     except redis.RedisError:
@@ -89,7 +89,7 @@ def test_a_primary_that_cannot_save_leaves_its_place_to_a_replica_that_can(comma
     port = free_port_range(4)
     words = ("--nodes", "2", "--replicas", "1", "--port", str(port))
     command_line.succeed("up", "--detach", *words, "--save", "3600 1000000")
-    # Nothing can take the place of a folder with something in it.
+    # A non-empty directory cannot be replaced by the dump file, so saving fails.
     (command_line.path / "nodes" / str(port) / "dump.rdb" / "something").mkdir(parents=True)
     _node(port).bgsave()
 

@@ -1,4 +1,4 @@
-"""CONFIG SET at a plain port applies to the port's replicas."""
+"""CONFIG SET on a plain port also applies to the port's replicas."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -29,7 +29,7 @@ def plain(cluster: LocalCluster) -> Iterator[Any]:
 
 
 def node_ports(plain: Any) -> tuple[int, int]:
-    """The ports of the primary and of its replica, once the replica is in sync."""
+    """Return the ports of the primary and its replica, once the replica is in sync."""
     wait_until(
         lambda: [each["flags"] for each in plain.sentinel_slaves("mymaster")] == ["slave"],
         "an in-sync replica",
@@ -39,7 +39,7 @@ def node_ports(plain: Any) -> tuple[int, int]:
 
 
 def setting(port: int, name: str) -> str | None:
-    """The value of a setting on one node; None while the node is down."""
+    """Return the value of a setting on one node, or None while the node is down."""
     with suppress(redis.ConnectionError), redis.Redis(port=port, decode_responses=True) as node:
         return str(node.config_get(name)[name])
     return None

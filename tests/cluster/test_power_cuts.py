@@ -1,4 +1,4 @@
-"""What a cluster has after a power cut: copies of its directory, taken while it runs, start in its place."""
+"""Power failures, simulated by copying a running cluster's directory and starting from the copy."""
 
 import shutil
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ def node(port: int) -> Any:
 
 
 def copy(source: Path, target: Path) -> None:
-    """What a power cut would leave now; sockets are of living processes alone."""
+    """Copy the files that a power failure would leave now. Sockets are skipped."""
 
     def no_files(folder: str, names: list[str]) -> list[str]:
         return [name for name in names if not ((path := Path(folder, name)).is_dir() or path.is_file())]
@@ -30,7 +30,7 @@ def copy(source: Path, target: Path) -> None:
 
 @pytest.fixture
 def after(tmp_path: Path) -> Iterator[CommandLine]:
-    """The cluster that starts on the copy."""
+    """The cluster that starts from the copy."""
     command_line = CommandLine(tmp_path / "after")
     yield command_line
     command_line.run("down")

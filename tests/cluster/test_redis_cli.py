@@ -1,4 +1,4 @@
-"""redis-cli's cluster manager on our clusters: it looks, moves slots under load, copies, removes nodes."""
+"""`redis-cli --cluster` against pycluster: checks, resharding under load, backup, import and node removal."""
 
 import re
 import subprocess
@@ -24,7 +24,7 @@ KEYS = 2_000
 
 
 def manage(command: str, port: int, *options: str, succeeds: bool = True) -> str:
-    """Run ``redis-cli --cluster COMMAND 127.0.0.1:PORT ...``; what it says, without colours."""
+    """Run `redis-cli --cluster COMMAND 127.0.0.1:PORT ...` and return its output without colour codes."""
     done = subprocess.run(
         [installed("redis-cli"), "--cluster", command, f"127.0.0.1:{port}", *options],
         input="yes\n" * 10,
@@ -39,13 +39,13 @@ def manage(command: str, port: int, *options: str, succeeds: bool = True) -> str
 
 
 def ask(port: int, *words: object) -> Any:
-    """One command, sent to one node."""
+    """Send one command to one node."""
     with redis.Redis(port=port, decode_responses=True) as client:
         return client.execute_command(*words)
 
 
 def slots(port: int) -> dict[int, int]:
-    """How many slots each node has, by port, as one of them sees it."""
+    """Return the slot count of each primary by port, as reported by the node on `port`."""
     counts: dict[int, int] = {}
     for start, end, primary, *_ in ask(port, "CLUSTER", "SLOTS"):
         counts[primary[1]] = counts.get(primary[1], 0) + end - start + 1
@@ -54,7 +54,9 @@ def slots(port: int) -> dict[int, int]:
 
 @contextmanager
 def load(port: int) -> Iterator[dict[str, int]]:
-    """Clients that count while slots move: ours, redis-py and Valkey's. No call fails, no count is lost."""
+    """Increment keys with our client, redis-py and valkey-py. Check that no call fails and no write is
+    lost.
+    """
     ours = Cluster("127.0.0.1", port, decode_responses=True)
     kinds: list[Any] = [redis.RedisCluster, valkey.ValkeyCluster]
     others = [kind(host="127.0.0.1", port=port) for kind in kinds]
@@ -91,7 +93,7 @@ def load(port: int) -> Iterator[dict[str, int]]:
 
 @pytest.fixture
 def port(command_line: CommandLine) -> int:
-    """The first port of a cluster of three primaries and a replica for each, with some keys."""
+    """The first port of a cluster of three primaries with one replica each, populated with keys."""
     port = free_port_range(6)
     command_line.succeed("up", "--detach", "--nodes", "6", "--replicas", "1", "--port", str(port))
     with Cluster("127.0.0.1", port) as client, client.pipeline() as pipeline:
@@ -102,7 +104,7 @@ def port(command_line: CommandLine) -> int:
 
 
 def node_id(port: int) -> str:
-    """The id of the node at a port."""
+    """Return the id of the node on `port`."""
     return str(ask(port, "CLUSTER", "MYID"))
 
 
@@ -117,7 +119,7 @@ def test_slots_move_by_redis_cli_while_clients_go_on(port: int) -> None:
     report = manage("check", port + 5)
     assert "[OK] All nodes agree about slots configuration." in report
     assert "[OK] All 16384 slots covered." in report
-    # On a busy machine, a client may not have reached all of its keys.
+    # On a busy machine, a client may not have written all of its keys.
     keys = KEYS + sum(min(count, KEYS) for count in counts.values())
     assert f"[OK] {keys} keys in 3 primaries" in report.replace("masters", "primaries")
 

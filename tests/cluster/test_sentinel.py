@@ -1,4 +1,4 @@
-"""Programs whose configuration names sentinels are given a plain port, and go on when a primary dies."""
+"""Sentinel clients can use a plain port as their sentinel, and keep working after a primary dies."""
 
 import os
 import signal
@@ -19,12 +19,12 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 TRIES_MAX = 100
-"""A tenth of a second apart."""
+"""Retries are 0.1 s apart."""
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
-    """Two nodes with slots, and two behind a plain port that is called `main` and `sessions`."""
+    """Two nodes for the slots, and two for a plain port with the master names `main` and `sessions`."""
     names = {"sentinel-master-names": "main sessions"}
     with LocalCluster(nodes=2, replicas=1, plain_port=0, settings=names) as running:
         yield running
@@ -37,10 +37,10 @@ def port(cluster: LocalCluster) -> int:
 
 
 def kill_primary(port: int) -> None:
-    """End the process that serves the port, when its replica has everything."""
+    """Kill the port's primary once its replica has caught up."""
     with redis.Redis(port=port) as client:
         wait_until(lambda: client.info("replication")["connected_slaves"] == 1, "a replica")
-        # Waits for what this connection has written, and with it for all before.
+        # WAIT covers this connection's last write, and therefore all earlier writes.
         client.set("last", 1)
         assert client.wait(1, 10_000) == 1
         os.kill(client.info("server")["process_id"], signal.SIGKILL)

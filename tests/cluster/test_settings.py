@@ -1,4 +1,4 @@
-"""What a cluster keeps over a stop, and settings that a later `up` gives."""
+"""State that persists across a cluster restart, and settings changed by a later `up`."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -65,7 +65,7 @@ def test_a_lost_state_is_made_again_from_what_the_nodes_have(up: Up, command_lin
 
 def test_a_cluster_made_without_save_points_says_so_until_it_gets_some(command_line: CommandLine) -> None:
     port = free_port_range(1)
-    # As earlier versions made them by default.
+    # Earlier releases created clusters without save points by default.
     config = attrs.evolve(UpOptions(nodes=1, replicas=0, port=port).new_config(), settings={}, defaulted=())
     command_line.directory.make()
     command_line.directory.create(config)
@@ -97,13 +97,13 @@ def test_a_running_cluster_takes_over_settings(up: Up, command_line: CommandLine
     for node_port in (port, port + 1):
         settings = _node(node_port, password="secret").config_get("*")
         assert (settings["appendonly"], settings["maxmemory"]) == ("yes", str(50 * 2**20))
-    # The bus follows some of them, too, and reads them at its start.
+    # The bus uses some settings too, and only reads them at startup.
     bus = adoption.running_bus(command_line.directory)
     command_line.succeed("up", "--cluster-node-timeout", "1500")
     assert adoption.running_bus(command_line.directory) not in (None, bus)
     assert spec_fields_from_settings(command_line.config.settings)["node_timeout_ms"] == 1_500
     assert adoption.bus_is_current(command_line.directory, command_line.config)
-    # One that is only read at the start.
+    # A setting that nodes only read at startup.
     told = command_line.run("up", "--tcp-backlog", "100")
     assert (told.returncode, "restarted for this: clients have to connect again" in told.stderr) == (0, True)
     after = command_line.pids()
@@ -121,7 +121,7 @@ def test_what_a_node_rewrites_lasts_until_a_later_up_says_otherwise(
     command_line.succeed("restart", str(port))
     assert node.config_get("maxmemory") == {"maxmemory": str(70 * 2**20)}
     assert other.config_get("maxmemory") == {"maxmemory": "0"}
-    # What a node announces is known to all.
+    # The announced hostname propagates to all nodes.
     while "one.example" not in str(other.execute_command("CLUSTER SHARDS")):
         pass
     other.config_set("cluster-preferred-endpoint-type", "hostname")
@@ -151,7 +151,7 @@ def test_nodes_that_outlived_their_supervisor_take_over_settings(up: Up, command
 
 @contextmanager
 def _copies_watched(command_line: CommandLine, ports: list[int]) -> Iterator[None]:
-    """The bus, which chooses who leads next, never counts on more copies than each node waits for."""
+    """Check that the bus, which chooses the next primary, never assumes more acks than the nodes wait for."""
     directory, is_over = command_line.directory, Event()
     nodes = [_node(port) for port in ports]
     seen: set[tuple[int, int]] = set()
@@ -168,7 +168,7 @@ def _copies_watched(command_line: CommandLine, ports: list[int]) -> Iterator[Non
             before = fewest()
             counted = read_record(directory.bus_pid_file).get("rules", {}).get("ack_replicas", 0)
             is_there = adoption.running_bus(directory) is not None
-            # Either may have been what the nodes did when the bus was asked.
+            # The nodes may have had either value at the moment when the bus's record was read.
             seen.add((counted if is_there else 0, max(before, fewest())))
 
     thread = Thread(target=watch)

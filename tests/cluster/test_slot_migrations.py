@@ -1,4 +1,4 @@
-"""MIGRATESLOTS and GETSLOTMIGRATIONS on a running cluster, beside a real one."""
+"""MIGRATESLOTS and GETSLOTMIGRATIONS on a running cluster, compared with a Valkey cluster."""
 
 from collections.abc import Callable
 
@@ -8,13 +8,13 @@ from support.waiting import wait_until
 
 
 def fields(port: int) -> dict[str, object]:
-    """The newest migration that a node knows of."""
+    """Return the fields of a node's most recent migration."""
     (job, *_) = ask(("127.0.0.1", port), "CLUSTER", "GETSLOTMIGRATIONS")
     return {name.decode(): value for name, value in zip(job[::2], job[1::2], strict=True)}
 
 
 def migrate(source: int, target: int) -> dict[str, object]:
-    """Move the first two slots of one node to another, and wait until that is over."""
+    """Migrate slots 0 and 1 from `source` to `target`, and wait for the migration to finish."""
     target_id = ask(("127.0.0.1", target), "CLUSTER", "MYID").decode()
     words = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 1, "NODE", target_id)
     assert ask(("127.0.0.1", source), *words) == b"OK"
@@ -25,7 +25,7 @@ def migrate(source: int, target: int) -> dict[str, object]:
 def test_slots_move_with_their_keys_and_the_list_says_so_as_valkeys(up: Callable[..., int]) -> None:
     port = up(nodes=2)
     with redis.RedisCluster(host="127.0.0.1", port=port, decode_responses=True) as client:
-        # Slot 0.
+        # The key hashes to slot 0.
         client.set("{3560}key", "value")
         ours = migrate(port, port + 1)
         assert client.get("{3560}key") == "value"

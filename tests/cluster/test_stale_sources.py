@@ -38,7 +38,7 @@ Start = Callable[..., Any]
 
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Start]:
-    """Starts a Redis server with some options, and returns its client."""
+    """A function that starts a Redis server with the given options and returns its client."""
     with ExitStack() as servers:
 
         def start_one(*options: str) -> Any:
@@ -59,7 +59,7 @@ def cluster() -> Iterator[LocalCluster]:
 
 @contextmanager
 def impatient() -> Iterator[None]:
-    """Give up after the first attempt, where a failure is expected."""
+    """Disable retries and waits, for calls that are expected to fail."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(snapshotter, "ROUNDS_MAX", 1)
         patch.setattr(freshness, "WAIT_TIMEOUT_MS", 0)
@@ -123,7 +123,7 @@ def test_primary_that_is_fenced_or_whose_replica_was_promoted_is_refused(
     primary = start()
     replica = replica_of(primary, start)
     replica.replicaof("NO", "ONE")
-    # In a partition, the old primary still lists the promoted replica. This link stands in for that one.
+    # In a partition, the old primary still lists the promoted replica. This connection simulates that.
     with primary.client() as link:
         link.execute_command("REPLCONF", "listening-port", address_of(replica).port)
         facts = primary.info("replication")
@@ -147,7 +147,7 @@ def test_redis_cluster_primary_needs_a_majority(start: Start, tmp_path: Path) ->
     for node in (first, second):
         wait_until(partial(lambda each: each.cluster("INFO")["cluster_state"] == "ok", node), "all slots")
     Verifier(ClientOptions()).check_primary(address_of(first))
-    # The first node reports `cluster_state:ok` until its node timeout is over.
+    # The first node reports `cluster_state:ok` until its node timeout expires.
     second.shutdown(nosave=True)
     with pytest.raises(StaleError, match="only 1 of 2 primaries confirm"):
         Verifier(ClientOptions()).check_primary(address_of(first))
@@ -209,7 +209,7 @@ def test_backup_needs_only_the_documented_permissions(cluster: LocalCluster, tmp
 
 
 class OnFollow(PlainProgress):
-    """Runs an action once the import follows its source, then starts the cut-over."""
+    """Runs an action once the import is replicating from its source, then starts the cut-over."""
 
     def __init__(self, action: Callable[[], object]) -> None:
         super().__init__()

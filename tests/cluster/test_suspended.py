@@ -1,4 +1,4 @@
-"""Processes that were suspended, as Ctrl-Z does it, or hang: no command waits for them without end."""
+"""No command waits forever for a process that is suspended (as by Ctrl-Z) or hung."""
 
 import contextlib
 import os
@@ -37,12 +37,12 @@ listener.listen()
 print("hangs", flush=True)
 signal.pause()
 """
-"""A supervisor that has its place, hears whoever asks, and does nothing."""
+"""A fake supervisor that holds the lock and listens on the control socket, but never responds."""
 
 
 @pytest.fixture
 def suspend() -> Iterator[Callable[[int], None]]:
-    """Suspends processes by their pids, until the end of the test."""
+    """A function that suspends a process by pid until the end of the test."""
     suspended: list[int] = []
 
     def stop(pid: int) -> None:
@@ -85,7 +85,7 @@ def test_status_tells_of_a_suspended_supervisor_and_asks_the_nodes_itself(
     supervisor = command_line.supervisor
     suspend(supervisor.pid)
     done = command_line.run("status")
-    # Nobody would start a node again that dies.
+    # Status fails because nothing would restart a crashed node.
     assert done.returncode == 1
     text = done.stdout
     assert f"supervisor pid {supervisor.pid} does not answer" in text

@@ -1,4 +1,4 @@
-"""`top`, through a pipe and while parts of the cluster are down."""
+"""`top` with piped output, and while parts of the cluster are down."""
 
 import json
 import signal
@@ -28,7 +28,7 @@ def test_it_shows_nodes_and_what_they_do(up: Callable[..., int], command_line: C
 
     _ends_with_its_reader(command_line)
 
-    # Nobody starts again what dies from now on.
+    # Without a supervisor, the killed replica is not restarted.
     command_line.kill_supervisor()
     replica = adoption.running_node(command_line.directory, command_line.config.nodes[1])
     assert replica is not None

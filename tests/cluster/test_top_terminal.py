@@ -37,7 +37,7 @@ class Session:
                 stdout=self.terminal,
                 stderr=self.terminal,
                 env={**os.environ, "TERM": "xterm"},
-                # The kernel discards SIGTSTP in an orphaned process group, which that of pytest may be.
+                # The kernel discards SIGTSTP in an orphaned process group, and pytest's group may be one.
                 process_group=0,
             )
         )

@@ -1,4 +1,6 @@
-"""A cluster goes on when its reader, terminal or directory is gone; `down` reaches its own cluster only."""
+"""A cluster survives the loss of its output pipe, terminal or directory. `down` stops only its own
+cluster.
+"""
 
 import os
 import shutil
@@ -93,7 +95,7 @@ def test_a_node_that_cannot_save_is_not_restarted_and_ends_with_the_cluster(
     stopped = command_line.run("down")
     assert stopped.returncode == 1
     assert f"{port} could not save its data" in stopped.stderr
-    # It is told to, and not left alone until its time is over.
+    # The node is ordered to exit without saving, rather than killed after a timeout.
     assert "killed" not in stopped.stderr
     assert not Path(f"/proc/{before[str(port)]}").exists()
 

@@ -1,4 +1,4 @@
-"""Clients on the cluster's own host come by Unix sockets, if they can."""
+"""Clients on the cluster's host connect over Unix sockets where possible."""
 
 import socket
 from collections.abc import Iterator
@@ -22,13 +22,13 @@ PASSWORD = "secret"
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
-    """Two nodes with slots, and two behind a plain port."""
+    """Two nodes for the slots, and two for a plain port."""
     with LocalCluster(nodes=2, replicas=1, plain_port=0, settings={"requirepass": PASSWORD}) as running:
         yield running
 
 
 def came_by(client: Cluster[bytes], port: int) -> bytes:
-    """The address at which a node sees a client."""
+    """Return the client's address as the node on `port` reports it."""
     line: bytes = client.execute("CLIENT", "INFO", node=Address("127.0.0.1", port))
     return line.split(b" addr=")[1].split()[0]
 

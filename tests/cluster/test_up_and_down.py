@@ -1,4 +1,4 @@
-"""`up`, `status`, `logs`, `restart`, `down`: the life of a cluster from the command line."""
+"""The cluster lifecycle from the command line: `up`, `status`, `logs`, `restart` and `down`."""
 
 import signal
 import subprocess
@@ -129,7 +129,7 @@ def test_a_cluster_that_is_stopped_while_its_supervisor_is_replaced_stays_down(
     up()
     begun, may_go_on = tmp_path / "begun", tmp_path / "may-go-on"
     usual = ReexecCommand.from_current_environment(command_line.path)
-    # Between the two programs, nobody holds the lock and nobody answers.
+    # During the re-exec, no process holds the lock or responds on the control socket.
     slow_start = f'touch {begun}; until [ -e {may_go_on} ]; do sleep 0.01; done; exec "$@"'
     slow = attrs.evolve(usual, words=("/bin/sh", "-c", slow_start, "sh", *usual.words))
     monkeypatch.setattr(ReexecCommand, "from_current_environment", lambda _directory: slow)
@@ -149,7 +149,7 @@ def test_down_ends_a_cluster_whose_supervisor_gives_way(up: Up, command_line: Co
     up()
     socket = command_line.directory.control_socket
     with ThreadPoolExecutor(1) as pool:
-        # It waits for all whom it owes a reply before it gives way.
+        # The supervisor waits for all pending requests before it re-executes.
         waiting = pool.submit(
             control.request, socket, {"t": "Wait", "without_pids": [*command_line.pids().values()]}
         )

@@ -1,4 +1,4 @@
-"""Users of a cluster: all nodes have them, and none of them keeps the nodes from each other."""
+"""ACL users: they exist on all nodes, and never block traffic between nodes."""
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -24,7 +24,7 @@ def _ada(port: int) -> Any:
 
 
 def test_a_cluster_works_though_its_default_user_is_off(command_line: CommandLine, tmp_path: Path) -> None:
-    """With real processes: replicas follow, the supervisor asks, and primaries are handed over."""
+    """Replication, the supervisor's queries and switchovers all work, with real processes."""
     users = tmp_path / "users.acl"
     users.write_text("user default off\r\nuser ada on >secret ~* &* +@all\r\n")
     port = free_port_range(2)

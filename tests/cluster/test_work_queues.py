@@ -1,4 +1,4 @@
-"""Work queues of applications, with redis-py across a cluster: over blocking lists and over a stream."""
+"""Work queues on a cluster through redis-py, built on blocking lists and on a stream."""
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -7,23 +7,23 @@ from typing import Any, TypeAlias
 from support.threads import side_by_side
 from support.waiting import in_time, wait_until
 
-# How long a worker blocks before it looks whether the work is over; shorter than redis-py waits for a reply.
+# How long a worker blocks before it checks for completion. Shorter than redis-py's reply timeout.
 BLOCK_MS = 200
 BLOCK_S = BLOCK_MS / 1_000
 
-# The commands and connections of redis-py have no types.
+# redis-py's commands and connections are untyped.
 Client: TypeAlias = Any
 Connection: TypeAlias = Any
 Connect: TypeAlias = Callable[[int], Client]
 
 
-# --- a work queue over lists
+# --- list-based work queue
 
 STOP = "stop"
 
 
 def work_on_list(client: Client, worker: str) -> list[str]:
-    """Do jobs until told to stop. A job is in the list of what its worker has in hand until it is done."""
+    """Process jobs until `STOP` arrives. Each job stays in the worker's processing list until it is done."""
     in_hand = f"{{jobs}}:in-hand:{worker}"
     taken: list[str] = []
     for _ in in_time("a queue of jobs"):
@@ -62,7 +62,7 @@ def test_a_queue_over_blocking_lists_does_every_job_once(connect: Connect) -> No
     everything = sorted(job for part in jobs for job in part)
     assert sorted(job for part in taken for job in part) == everything
     assert sorted(producers[0].lrange("{jobs}:done", 0, -1)) == everything + [STOP] * len(workers)
-    # A producer's jobs come in its order to each worker.
+    # Each worker receives each producer's jobs in order.
     for part in taken:
         for producer in "012":
             mine = [job for job in part if job.startswith(producer)]
@@ -97,7 +97,7 @@ def test_jobs_go_to_workers_in_the_order_they_came_and_none_to_the_dead(connect:
     assert client.lpop("jobs") == "four"
 
 
-# --- a work queue over a stream
+# --- stream-based work queue
 
 TASKS = "{tasks}"
 DONE = "{tasks}:done"
@@ -106,11 +106,11 @@ Entry: TypeAlias = tuple[str, dict[str, str]]
 
 
 def read_tasks(client: Client, worker: str) -> list[Entry]:
-    """Up to five tasks that nobody has had yet; waits a little for the first."""
+    """Return up to five undelivered tasks, blocking briefly for the first."""
     reply = client.xreadgroup(CREW, worker, {TASKS: ">"}, count=5, block=BLOCK_MS)
     if not reply:
         return []
-    # redis-py gives streams as a list or, with RESP3, as a dictionary of lists.
+    # redis-py returns streams as a list or, with RESP3, as a dictionary of lists.
     found = reply[TASKS][0] if isinstance(reply, dict) else reply[0][1]
     return [(entry[0], entry[1]) for entry in found]
 
@@ -123,7 +123,7 @@ def finish_task(client: Client, entry: Entry) -> None:
 
 
 def work_on_stream(client: Client, worker: str, tasks: int) -> int:
-    """Finish tasks until the crew has finished so many; how many this one did."""
+    """Process tasks until the group has finished `tasks` of them. Return how many this worker finished."""
     finished = 0
     for _ in in_time("a stream of tasks"):
         if client.hlen(DONE) >= tasks:
@@ -138,7 +138,7 @@ def test_a_queue_over_a_stream_loses_nothing_when_a_worker_dies(connect: Connect
     boss = connect(0)
     assert boss.xgroup_create(TASKS, CREW, id="$", mkstream=True)
     first = [boss.xadd(TASKS, {"task": f"first-{number}"}) for number in range(5)]
-    # Alone, the worker that is going to die gets all of the first tasks; it finishes two of them.
+    # The worker that will die is the only consumer, so it receives all five tasks. It finishes two.
     doomed = connect(1)
     read = read_tasks(doomed, "doomed")
     assert [entry_id for entry_id, _ in read] == first
@@ -156,14 +156,14 @@ def test_a_queue_over_a_stream_loses_nothing_when_a_worker_dies(connect: Connect
         *(lambda n=n: produce(n) for n in range(2)),
     )
     assert sum(finished[:3]) == 80
-    # What the dead had in hand is all that is left.
+    # Only the dead worker's unacknowledged tasks are still pending.
     pending = boss.xpending(TASKS, CREW)
     assert (pending["pending"], pending["min"], pending["max"]) == (3, first[2], first[4])
     assert pending["consumers"] == [{"name": "doomed", "pending": 3}]
 
     start, rescued = "0-0", list[Entry]()
     for _ in in_time("taking over"):
-        # A small idle time, for the test is fast; only two at a time, for the cursor.
+        # A small min-idle-time because the test is fast, and a count of 2 to exercise the cursor.
         start, claimed, gone = boss.xautoclaim(TASKS, CREW, "rescuer", 10, start_id=start, count=2)
         rescued.extend((entry[0], entry[1]) for entry in claimed)
         assert gone == []

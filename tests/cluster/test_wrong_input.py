@@ -1,4 +1,4 @@
-"""Wrong input to the command line: one clear line on standard error, status 2, and nothing left behind."""
+"""Invalid command-line input: a one-line error on standard error, exit status 2, and no leftover files."""
 
 import os
 import shlex
