@@ -62,7 +62,9 @@ class Member:
         return [text for heard_on, text in self.heard if heard_on == channel]
 
 
-def test_a_chat_whose_members_are_on_different_nodes(connect: Connect, cluster: LocalCluster) -> None:
+def test_chat_messages_reach_members_on_different_nodes_in_order(
+    connect: Connect, cluster: LocalCluster
+) -> None:
     members = [
         Member(name, connect(place), cluster, place)
         for name, place in (("ada", 0), ("bea", 2), ("cem", 3), ("dov", 5))
@@ -73,7 +75,7 @@ def test_a_chat_whose_members_are_on_different_nodes(connect: Connect, cluster: 
     for member in members[2:]:
         member.pubsub.psubscribe("room:*")
     # Subscriptions may reach other nodes late, so greet until every member has received every greeting.
-    for _ in in_time("meeting everybody"):
+    for _ in in_time("the exchange of greetings"):
         if all(set(member.heard_on("room:hello")) == names for member in members):
             break
         for member in members:
@@ -88,7 +90,7 @@ def test_a_chat_whose_members_are_on_different_nodes(connect: Connect, cluster: 
 
     spoken = {name: [f"{name}: {number}" for number in range(20)] for name in names}
     for member in members:
-        for _ in in_time(f"what {member.name} hears"):
+        for _ in in_time(f"message delivery to {member.name}"):
             if len(member.heard_on("room:talk")) == 80:
                 break
             member.listen()
@@ -106,7 +108,9 @@ def test_a_chat_whose_members_are_on_different_nodes(connect: Connect, cluster: 
     assert dict(late.zrange("{room}:presence", 0, -1, withscores=True)) == dict.fromkeys(names, 20.0)
 
 
-def test_a_chat_with_a_shard_channel_for_each_room(connect: Connect, cluster: LocalCluster) -> None:
+def test_chat_with_one_shard_channel_per_room_delivers_in_order(
+    connect: Connect, cluster: LocalCluster
+) -> None:
     rooms = ["a", "b", "c"]
     assert {key_slot(room.encode()) * 3 // SLOT_COUNT for room in rooms} == {0, 1, 2}
     readers = [connect(place).pubsub(ignore_subscribe_messages=False) for place in (0, 4)]
@@ -127,7 +131,7 @@ def test_a_chat_with_a_shard_channel_for_each_room(connect: Connect, cluster: Lo
             assert speakers[number % 2].spublish(room, f"{room}{number}") == len(readers)
     for reader in readers:
         heard: dict[str, list[str]] = defaultdict(list)
-        for _ in in_time("what a reader hears"):
+        for _ in in_time("message delivery to a reader"):
             if sum(map(len, heard.values())) == 30:
                 break
             if message := reader.get_sharded_message(timeout=LISTEN_S):
@@ -143,7 +147,7 @@ def test_a_chat_with_a_shard_channel_for_each_room(connect: Connect, cluster: Lo
 def add_one(client: Client, counter: str) -> int:
     """Increment `counter` under WATCH, retrying on conflicts. Return the number of attempts."""
     with client.pipeline(transaction=True) as attempt:
-        for attempts, _ in enumerate(in_time("adding one"), start=1):
+        for attempts, _ in enumerate(in_time("the increment"), start=1):
             try:
                 attempt.watch(counter)
                 seen = int(attempt.get(counter) or 0)
@@ -153,10 +157,10 @@ def add_one(client: Client, counter: str) -> int:
             except redis.WatchError:
                 continue
             return attempts
-    raise AssertionError("in_time has failed before")
+    raise AssertionError("unreachable: in_time raises on timeout")
 
 
-def test_a_counter_read_and_written_under_watch_loses_nothing(connect: Connect) -> None:
+def test_concurrent_increments_under_watch_lose_no_update(connect: Connect) -> None:
     clients = [connect(place) for place in range(4)]
     side_by_side(
         *(lambda client=client: [add_one(client, "visits") for _ in range(25)] for client in clients)
@@ -164,7 +168,7 @@ def test_a_counter_read_and_written_under_watch_loses_nothing(connect: Connect) 
     assert clients[0].get("visits") == "100"
 
 
-def test_a_transaction_is_off_when_another_node_s_client_wrote_first(connect: Connect) -> None:
+def test_watch_aborts_transaction_after_write_by_client_of_another_node(connect: Connect) -> None:
     client, other = connect(0), connect(1)
     with client.pipeline(transaction=True) as attempt:
         attempt.watch("stock")
@@ -177,7 +181,7 @@ def test_a_transaction_is_off_when_another_node_s_client_wrote_first(connect: Co
     assert add_one(client, "stock") == 1
 
 
-def test_transfers_between_keys_of_one_hash_tag_are_seen_whole(connect: Connect) -> None:
+def test_transactions_on_keys_with_one_hash_tag_are_atomic(connect: Connect) -> None:
     accounts = ["{bank}:a", "{bank}:b", "{bank}:c"]
     clients = [connect(place) for place in range(4)]
     assert clients[0].mset_nonatomic(dict.fromkeys(accounts, 100))

@@ -100,7 +100,7 @@ def succeed(*words: str) -> str:
 
 
 @pytest.mark.parametrize("nodes", [3, 10])
-def test_six_nodes_are_restored_into_others_while_clients_write(
+def test_backup_restores_into_a_different_node_count_under_write_load(
     source: LocalCluster, backup: Path, nodes: int
 ) -> None:
     with LocalCluster(nodes=nodes, replicas=0, plain_port=0) as cluster:
@@ -142,7 +142,7 @@ def plain_port_of(cluster: LocalCluster) -> str:
     return cluster.plain_url.rpartition(":")[2].removesuffix("/0")
 
 
-def test_a_single_server_is_backed_up_and_restored_by_pattern(tmp_path: Path) -> None:
+def test_standalone_server_is_backed_up_and_restored_by_pattern(tmp_path: Path) -> None:
     (tmp_path / "old").mkdir()
     (tmp_path / "new").mkdir()
     with (
@@ -171,7 +171,7 @@ def test_a_single_server_is_backed_up_and_restored_by_pattern(tmp_path: Path) ->
         assert sorted(new.keys()) == sorted(old.keys("[hz]*"))
         refused = run("restore", *there)
         assert refused.returncode == 2
-        assert "--missing adds what it lacks" in refused.stderr
+        assert "use --missing" in refused.stderr
         new.delete("hash:3")
         new.set("hash:600", "newer")
         succeed("restore", *there, "--missing")
@@ -180,7 +180,7 @@ def test_a_single_server_is_backed_up_and_restored_by_pattern(tmp_path: Path) ->
         assert_equal(old, new)
 
 
-def test_errors_do_not_show_the_password_of_a_url(backup: Path, tmp_path: Path) -> None:
+def test_errors_do_not_leak_url_passwords(backup: Path, tmp_path: Path) -> None:
     server_url, folder = f"redis://ada:hunter2@127.0.0.1:{free_port()}", str(tmp_path / "backup")
     for words in (
         ("restore", str(backup), "--to", server_url),
@@ -199,7 +199,7 @@ def address(client: Any) -> str:
     return f"127.0.0.1:{client.connection_pool.connection_kwargs['port']}"
 
 
-def test_a_cluster_that_is_too_small_is_left_as_it_was(backup: Path) -> None:
+def test_restore_into_too_small_cluster_fails_and_reports_what_changed(backup: Path) -> None:
     with LocalCluster(nodes=1, replicas=0, maxmemory="3mb") as cluster:
         small = run("restore", str(backup), "--dir", str(cluster.directory), "--only", "slots")
         assert small.returncode == 1
@@ -212,8 +212,8 @@ def test_a_cluster_that_is_too_small_is_left_as_it_was(backup: Path) -> None:
                 "restore", str(backup), "--dir", str(cluster.directory), "--only", "slots", "--replace"
             )
             assert full.returncode == 1
-            assert "the cluster is full" in full.stderr
-            assert f"{client.dbsize()} keys are restored, and stay" in full.stderr
+            assert "the cluster is out of memory" in full.stderr
+            assert f"{client.dbsize()} keys were restored and remain" in full.stderr
             assert client.get("nothing") is None
             client.config_set("maxmemory", "40mb")
             client.config_set("maxmemory-policy", "allkeys-lru")
@@ -221,7 +221,7 @@ def test_a_cluster_that_is_too_small_is_left_as_it_was(backup: Path) -> None:
             evicting = run(
                 "restore", str(backup), "--dir", str(cluster.directory), "--only", "slots", "--replace"
             )
-            assert (evicting.returncode, "it has evicted keys meanwhile" in evicting.stderr) == (1, True), (
+            assert (evicting.returncode, "evicted keys during the restore" in evicting.stderr) == (1, True), (
                 evicting
             )
 
@@ -246,7 +246,7 @@ class DeadlyBackup:
             os.kill(pid, signal.SIGKILL)
 
 
-def test_keys_that_a_dying_node_has_lost_are_restored_again(tmp_path: Path) -> None:
+def test_keys_lost_in_a_node_crash_during_restore_are_restored_again(tmp_path: Path) -> None:
     with LocalCluster(nodes=1, replicas=0) as cluster:
         with redis.RedisCluster(*cluster.address) as client:
             client.mset_nonatomic({f"key:{number}": number for number in range(5_000)})
@@ -266,7 +266,7 @@ def test_keys_that_a_dying_node_has_lost_are_restored_again(tmp_path: Path) -> N
             assert client.fcall("greet", 0) == b"hello"
 
 
-def test_the_password_of_a_cluster_with_data_in_another_part_stays(tmp_path: Path) -> None:
+def test_restore_skips_users_if_another_keyspace_of_the_target_has_data(tmp_path: Path) -> None:
     (tmp_path / "server").mkdir()
     with (
         server(installed("redis-server"), tmp_path / "server", password="theirs") as old,
@@ -288,7 +288,7 @@ def test_the_password_of_a_cluster_with_data_in_another_part_stays(tmp_path: Pat
                 assert newcomer.get("new") == b"1"
 
 
-def test_only_keys_that_an_old_server_does_not_know_are_left_out(tmp_path: Path) -> None:
+def test_restore_to_older_server_skips_only_unsupported_keys(tmp_path: Path) -> None:
     (tmp_path / "server").mkdir()
     with (
         LocalCluster(nodes=1, replicas=0) as cluster,
@@ -302,13 +302,13 @@ def test_only_keys_that_an_old_server_does_not_know_are_left_out(tmp_path: Path)
         succeed("backup", str(tmp_path / "backup"), "--dir", str(cluster.directory))
         done = run("restore", str(tmp_path / "backup"), "--to", address(new))
         assert done.returncode == 1
-        assert "lacks them: b'young' (ERR " in done.stderr
+        assert "were not restored: b'young' (ERR " in done.stderr
         assert set(new.keys()) == set(old.keys()) - {b"young"}
         for key in new.scan_iter():
             assert value_of(new, key) == value_of(old, key), key
 
 
-def test_keys_are_counted_once_while_their_slot_moves(tmp_path: Path) -> None:
+def test_backup_counts_keys_of_a_migrating_slot_once(tmp_path: Path) -> None:
     (tmp_path / "a").mkdir()
     (tmp_path / "b").mkdir()
     mode = ("--cluster-enabled", "yes")
@@ -334,7 +334,7 @@ def test_keys_are_counted_once_while_their_slot_moves(tmp_path: Path) -> None:
         assert "has 2 keys" in succeed("backup", str(tmp_path / "backup"), "--from", address(old))
 
 
-def test_a_link_that_is_cut_half_way_is_made_again(tmp_path: Path) -> None:
+def test_backup_reconnects_after_a_disconnect_mid_transfer(tmp_path: Path) -> None:
     with server(installed("redis-server"), tmp_path) as source, Proxy() as proxy:
         source.set("large", "x" * 3_000_000)
         source.config_set("rdbcompression", "no")
@@ -345,7 +345,7 @@ def test_a_link_that_is_cut_half_way_is_made_again(tmp_path: Path) -> None:
         assert check_rdb(tmp_path / "backup" / "server.rdb")["types"]["string"] == 1
 
 
-def test_an_interrupted_backup_leaves_nothing(tmp_path: Path) -> None:
+def test_interrupted_backup_leaves_no_files(tmp_path: Path) -> None:
     (tmp_path / "server").mkdir()
     (tmp_path / "backups").mkdir()
     # The delay makes the source wait for more replicas before it sends the snapshot.
@@ -356,26 +356,26 @@ def test_an_interrupted_backup_leaves_nothing(tmp_path: Path) -> None:
         command = LoadedCommand(
             ["backup", str(folder), "--from", address(source)], (messages, messages), cwd=tmp_path
         )
-        wait_until(lambda: "slave0" in source.info("replication"), "the wish for a copy")
+        wait_until(lambda: "slave0" in source.info("replication"), "the sync request")
         assert [path.name for path in folder.parent.iterdir()] == ["today.partial"]
         command.send_signal(signal.SIGINT)
         assert command.wait(COMMAND_TIMEOUT_S) == 130
-        assert messages.read_text().strip() == "interrupted: no backup was made"
+        assert messages.read_text().strip() == "interrupted: no backup was created"
         assert list(folder.parent.iterdir()) == []
 
 
-def test_a_full_disk_is_named(source: LocalCluster) -> None:
+def test_backup_reports_a_full_disk(source: LocalCluster) -> None:
     full = Path("/dev/full")
     messages = source.directory / "messages"
     command = LoadedCommand(
         ["backup", "-", "--dir", str(source.directory)], (full, messages), cwd=source.directory
     )
     assert command.wait(COMMAND_TIMEOUT_S) == 1
-    expected = "pycluster: no backup was made: cannot write to standard output: No space left on device\n"
+    expected = "pycluster: backup failed: cannot write to standard output: No space left on device\n"
     assert messages.read_text() == expected
 
 
-def test_patterns_mean_what_they_do_in_keys(source: LocalCluster) -> None:
+def test_match_patterns_agree_with_the_keys_command(source: LocalCluster) -> None:
     rng = random.Random(7)
     signs = "ab-]^[*?\\"
     with redis.Redis.from_url(source.plain_url) as client:
@@ -392,7 +392,7 @@ def test_patterns_mean_what_they_do_in_keys(source: LocalCluster) -> None:
         client.delete(*keys)
 
 
-def test_settings_come_back_with_shared_memory_and_those_of_plain_ports(command_line: CommandLine) -> None:
+def test_restore_settings_applies_cache_size_and_per_port_settings(command_line: CommandLine) -> None:
     port = free_port()
     place = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
     command_line.succeed(
@@ -418,7 +418,9 @@ def test_settings_come_back_with_shared_memory_and_those_of_plain_ports(command_
     assert command_line.config.settings["save"] == "900 1"
 
 
-def test_settings_evict_only_what_may_be_evicted_and_that_is_a_failure(command_line: CommandLine) -> None:
+def test_restore_settings_refuses_to_enable_eviction_and_fails_if_keys_are_evicted(
+    command_line: CommandLine,
+) -> None:
     port, folder = free_port(), str(command_line.path.with_name("backup"))
     place = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
     cache = f"{port},maxmemory=16mb,maxmemory-policy=allkeys-lru"
@@ -438,10 +440,10 @@ def test_settings_evict_only_what_may_be_evicted_and_that_is_a_failure(command_l
         assert (client.dbsize(), command_line.config) == (25, before)
         command_line.succeed("up", "--plain-port", f"{port},maxmemory-policy=allkeys-lru")
         evicting = command_line.run("restore", folder, "--settings", "--missing")
-        assert (evicting.returncode, "it has evicted keys meanwhile" in evicting.stderr) == (1, True)
+        assert (evicting.returncode, "evicted keys during the restore" in evicting.stderr) == (1, True)
 
 
-def test_too_little_memory_is_refused_by_a_dry_run_and_before_any_key(command_line: CommandLine) -> None:
+def test_restore_settings_rejects_too_low_maxmemory_before_writing_any_key(command_line: CommandLine) -> None:
     port, folder = free_port(), str(command_line.path.with_name("backup"))
     place = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()), "--cache", "200mb")
     command_line.succeed("up", "--detach", *place, "--plain-port", f"{port},maxmemory=16mb")
@@ -453,15 +455,17 @@ def test_too_little_memory_is_refused_by_a_dry_run_and_before_any_key(command_li
         client.set("job", bytes(20_000_000))
         for how in (["--dry-run"], []):
             refused = command_line.run("restore", folder, "--settings", "--missing", *how)
-            assert (refused.returncode != 0, "and nothing is evicted" in refused.stderr) == (True, True)
+            assert (refused.returncode != 0, "eviction is off" in refused.stderr) == (True, True)
         assert not client.exists("page")
     dry = command_line.succeed("restore", folder, "--dry-run", "--match", "none:*")
     assert f"the target has data behind port {port} (keys: 1)" in dry
-    assert "no key of the backup matches 'none:*'" in dry
+    assert "no key in the backup matches 'none:*'" in dry
     assert "matches" not in command_line.succeed("restore", folder, "--dry-run", "--match", "p*")
 
 
-def test_a_url_names_the_authority_of_a_cluster_with_tls(command_line: CommandLine, tmp_path: Path) -> None:
+def test_url_option_sets_the_ca_certificate_for_a_tls_cluster(
+    command_line: CommandLine, tmp_path: Path
+) -> None:
     port = free_port()
     command_line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port), "--tls")
     folder, url = str(tmp_path / "backup"), f"rediss://127.0.0.1:{port}"
@@ -476,19 +480,19 @@ def test_a_url_names_the_authority_of_a_cluster_with_tls(command_line: CommandLi
         assert client.get("key") == b"1"
 
 
-def test_a_supervisor_takes_backups_and_tells_of_those_that_fail(command_line: CommandLine) -> None:
+def test_supervisor_takes_scheduled_backups_and_reports_failures(command_line: CommandLine) -> None:
     folder = command_line.path.with_name("backups")
     place = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
     command_line.succeed("up", "--detach", *place, "--backup-dir", str(folder), "--backup-keep", "1")
     wait_until(lambda: any(folder.glob("*Z/backup.json")), "the first backup")
     # The backup directory is replaced by a regular file below, which makes backups fail.
     changed = command_line.run("up", "--backup-dir", str(folder / "nowhere"), "--backup-every", "6h")
-    assert changed.stderr == f"a backup is made every 6h in {folder}/nowhere, and the last 1 stay\n"
+    assert changed.stderr == f"backing up every 6h to {folder}/nowhere, keeping the last 1\n"
     (folder / "nowhere").write_text("")
     refused = command_line.run("up", "--backup-dir", str(folder / "nowhere" / "deep"))
-    assert (refused.returncode, "nowhere is no folder" in refused.stderr) == (2, True)
-    wait_until(lambda: "backup failed" in command_line.run("status").stdout, "a failure")
-    assert "no backup was made" in command_line.succeed("history")
+    assert (refused.returncode, "nowhere is not a directory" in refused.stderr) == (2, True)
+    wait_until(lambda: "backup failed" in command_line.run("status").stdout, "the backup failure")
+    assert "backup failed" in command_line.succeed("history")
     assert command_line.status()["backup_problem"]
 
 

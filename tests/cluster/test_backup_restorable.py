@@ -59,7 +59,10 @@ def test_small_target_evicts_with_a_warning_or_fails_without_blocking_other_port
         slots.flushall()
         plain.flushall()
 
-    for options, reason in (((), "the target is too small"), (("--replace",), "the cluster is full")):
+    for options, reason in (
+        ((), "the target is too small"),
+        (("--replace",), "the cluster is out of memory"),
+    ):
         flush()
         assert f"slots: {reason}" in run(*restore, *options, status=1).stderr
         assert plain.get("order") == b"paid"
@@ -132,7 +135,7 @@ def test_hash_field_expiry_survives_a_backup_of_valkey(
     assert slots.hpexpiretime("session", "token", "name") == expiries
 
 
-def test_bare_dump_is_restored(cluster: LocalCluster, plain: Any, tmp_path: Path) -> None:
+def test_bare_rdb_file_is_restored(cluster: LocalCluster, plain: Any, tmp_path: Path) -> None:
     with server(installed("redis-server"), tmp_path) as source:
         fill(source)
         # The comment makes Redis compress the code.

@@ -49,7 +49,7 @@ def test_arguments_that_start_with_a_dash_belong_to_the_command(shell):
     assert shell.output("LRANGE", "dashes", "0", "-1") == b"--raw\n-1\n"
 
 
-def test_raw_output_equals_that_of_redis_cli(shell):
+def test_raw_output_matches_redis_cli(shell):
     script = b"""FLUSHALL
 SET k "a b\\x00\\xff\\n"
 GET k
@@ -132,7 +132,7 @@ def test_interactive_session_continues_after_an_error(shell):
     assert b"alive\n" in done.stdout
 
 
-def test_readable_output_numbers_arrays_and_escapes_control_characters():
+def test_readable_format_indexes_arrays_and_escapes_control_characters():
     assert format_readable([1, None, [b"\x1b[2J\xff", []], b""]) == (
         '1) (integer) 1\n2) (nil)\n3) 1) \\x1b[2J\\xff\n   2) (empty array)\n4) ""\n'
     )

@@ -86,7 +86,7 @@ LONG_READS: dict[str, list[tuple[bytes, ...]]] = {
 }
 
 
-def test_no_read_evicts_anything(cache):
+def test_large_reads_evict_nothing(cache):
     before = cache.evicted(), cache.redis.dbsize()
     for name, commands in LONG_READS.items():
         with Wire(cache.port) as wire:
@@ -102,7 +102,7 @@ def test_sending_a_snapshot_evicts_nothing(cache, capabilities):
         connection.sendall(b"REPLCONF rdb-only 1%s\r\n" % capabilities)
         assert connection.recv(5) == b"+OK\r\n"
         connection.sendall(b"PSYNC ? -1\r\n")
-        wait_until(lambda: cache.memory("mem_clients_normal") > 2 * MIB, "unsent parts of the snapshot")
+        wait_until(lambda: cache.memory("mem_clients_normal") > 2 * MIB, "buffering of the snapshot")
         assert cache.evicted() == before
         received_bytes = sum(map(len, iter(lambda: connection.recv(MIB), b"")))
     assert received_bytes > 4 * MIB
@@ -110,7 +110,7 @@ def test_sending_a_snapshot_evicts_nothing(cache, capabilities):
 
 
 @pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
-def test_a_value_of_more_than_half_the_limit_can_be_restored(cache, policy):
+def test_value_larger_than_half_of_maxmemory_can_be_restored(cache, policy):
     client = cache.redis
     client.flushall()
     client.config_set("maxmemory-policy", policy)
@@ -140,7 +140,9 @@ def test_writes_do_not_evict_for_unread_replies(cache):
     with cache.connect(cache.port) as hashes, cache.connect(cache.port) as strings:
         hashes.sendall(b"MULTI\r\n" + b"HGETALL big:hash\r\n" * 4 + b"EXEC\r\n")
         strings.sendall(b"MGET big:string big:string big:string\r\n")
-        wait_until(lambda: cache.memory("mem_clients_normal") > LIMIT_BYTES, "the unread replies")
+        wait_until(
+            lambda: cache.memory("mem_clients_normal") > LIMIT_BYTES, "buffering of the unread replies"
+        )
         before = cache.evicted()
         cache.redis.mset({b"new:%d" % index: b"v" * 100 for index in range(100)})
         assert cache.evicted() - before < 3_000
@@ -159,7 +161,7 @@ def test_writes_do_not_evict_for_unread_replies(cache):
     ],
     ids=["unread replies", "open transaction"],
 )
-def test_stalled_clients_are_disconnected_when_they_hold_too_much(cache, held):
+def test_stalled_clients_with_large_buffers_are_disconnected(cache, held):
     before = cache.evicted(), cache.redis.info("stats")["evicted_clients"]
     with cache.connect(cache.port) as large, cache.connect(cache.port) as small:
         large.sendall(held)
@@ -173,7 +175,7 @@ def test_stalled_clients_are_disconnected_when_they_hold_too_much(cache, held):
 
 
 @pytest.mark.parametrize(("listing", "end"), [(b"metadump", b"END\r\n"), (b"mgdump", b"EN\r\n")])
-def test_a_key_listing_is_complete_and_produced_as_it_is_read(cache, listing, end):
+def test_memcached_key_listing_is_complete_and_streamed(cache, listing, end):
     before, strings = cache.evicted(), cache.redis.dbsize() - 1
     cache.redis.config_resetstat()
     with cache.connect(cache.memcached_port) as connection, connection.makefile("rb") as lines:
@@ -190,7 +192,7 @@ def test_a_key_listing_is_complete_and_produced_as_it_is_read(cache, listing, en
     assert (len(keys), len(set(keys)), cache.evicted()) == (strings, strings, 0)
 
 
-def test_the_backlog_leaves_room_for_data_in_a_small_limit(cache):
+def test_backlog_shrinks_to_fit_a_small_maxmemory(cache):
     cache.redis.flushall()
     with cache.connect(cache.memcached_port) as connection, connection.makefile("rb") as lines:
         connection.sendall(b"cache_memlimit 8\r\n")
@@ -201,4 +203,6 @@ def test_the_backlog_leaves_room_for_data_in_a_small_limit(cache):
     assert cache.redis.info("replication")["repl_backlog_size"] == 2 * MIB
     assert cache.redis.dbsize() > 300
     with redis.Redis(port=cache.redis.info("replication")["slave0"]["port"]) as replica:
-        wait_until(lambda: replica.info("memory")["maxmemory"] == 8 * MIB, "the replica's limit")
+        wait_until(
+            lambda: replica.info("memory")["maxmemory"] == 8 * MIB, "the maxmemory update on the replica"
+        )

@@ -26,7 +26,7 @@ def _reads(client: Any) -> int:
     return sum(node.get("cmdstat_get", {"calls": 0})["calls"] for node in stats)
 
 
-def test_a_cluster_tells_of_changes_on_every_node(cluster: LocalCluster, writer: Any) -> None:
+def test_every_node_sends_invalidations(cluster: LocalCluster, writer: Any) -> None:
     keys = [f"key{number}" for number in range(20)]
     with redis.RedisCluster(
         *cluster.addresses[0], protocol=3, decode_responses=True, cache_config=CacheConfig()
@@ -44,7 +44,7 @@ def test_a_cluster_tells_of_changes_on_every_node(cluster: LocalCluster, writer:
         wait_until(lambda: {caching.get(key) for key in keys} == {"new"}, "the invalidations")
 
 
-def test_values_are_new_after_a_replica_has_taken_over(
+def test_cached_values_are_invalidated_after_a_switchover(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
     port = up(nodes=2, replicas=1)
@@ -54,12 +54,14 @@ def test_values_are_new_after_a_replica_has_taken_over(
         redis.Redis(port=port) as first,
         redis.Redis(port=port + 1) as second,
     ):
-        wait_until(lambda: {first.role()[0], second.role()[0]} == {b"master", b"slave"}, "the roles")
+        wait_until(lambda: {first.role()[0], second.role()[0]} == {b"master", b"slave"}, "role assignment")
         replica: Any = first if first.role()[0] == b"slave" else second
-        wait_until(lambda: bool(replica.info("replication")["master_link_status"] == "up"), "the link")
+        wait_until(
+            lambda: bool(replica.info("replication")["master_link_status"] == "up"), "the replication link"
+        )
         writer.set("k", "old")
         assert caching.get("k") == b"old"
         replica.execute_command("CLUSTER FAILOVER")
-        wait_until(lambda: bool(replica.role()[0] == b"master"), "the hand-over")
+        wait_until(lambda: bool(replica.role()[0] == b"master"), "the switchover")
         wait_until(lambda: bool(writer.set("k", "new")), "a write")
         wait_until(lambda: caching.get("k") == b"new", "the invalidation")

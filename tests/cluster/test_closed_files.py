@@ -8,7 +8,7 @@ from support.command_line import CommandLine, pycluster
 from pycluster.supervisor.provisioning.ports import free_port_range
 
 
-def test_other_users_reach_neither_sockets_nor_data(command_line: CommandLine) -> None:
+def test_sockets_and_data_are_inaccessible_to_other_users(command_line: CommandLine) -> None:
     folder = command_line.path
     folder.mkdir()
     folder.chmod(0o777)

@@ -54,7 +54,7 @@ def fields_of(reply: Frame) -> dict[bytes, Frame]:
 
 
 @RESP_VERSIONS
-def test_slots_has_valkeys_shape_down_to_the_metadata(ports: tuple[int, int], resp: int) -> None:
+def test_cluster_slots_matches_valkey_shape_including_metadata(ports: tuple[int, int], resp: int) -> None:
     ours, theirs = ask_both(ports, b"CLUSTER", b"SLOTS", resp=resp)
     assert [entry[:2] for entry in slots_entries(ours)] == [
         (b"0", b"5460"),
@@ -70,7 +70,7 @@ def test_slots_has_valkeys_shape_down_to_the_metadata(ports: tuple[int, int], re
 
 
 @RESP_VERSIONS
-def test_shards_has_valkeys_fields(ports: tuple[int, int], resp: int) -> None:
+def test_cluster_shards_matches_valkey_fields(ports: tuple[int, int], resp: int) -> None:
     ours, theirs = ask_both(ports, b"CLUSTER", b"SHARDS", resp=resp)
     their_shard = next(shard for shard in theirs if len(fields_of(shard)[b"nodes"].items) == 2)
     their_nodes = fields_of(their_shard)[b"nodes"].items
@@ -84,7 +84,7 @@ def test_shards_has_valkeys_fields(ports: tuple[int, int], resp: int) -> None:
 
 
 @RESP_VERSIONS
-def test_nodes_lines_have_rediss_format(ports: tuple[int, int], resp: int) -> None:
+def test_cluster_nodes_lines_match_redis_format(ports: tuple[int, int], resp: int) -> None:
     for reply in ask_both(ports, b"CLUSTER", b"NODES", resp=resp):
         assert reply.kind == {2: b"$", 3: b"="}[resp]
         lines = reply.text.decode().removeprefix("txt:").split("\n")
@@ -95,7 +95,7 @@ def test_nodes_lines_have_rediss_format(ports: tuple[int, int], resp: int) -> No
 
 
 @RESP_VERSIONS
-def test_info_has_valkeys_fields_in_valkeys_order(ports: tuple[int, int], resp: int) -> None:
+def test_cluster_info_matches_valkey_fields_and_order(ports: tuple[int, int], resp: int) -> None:
     ours, theirs = ask_both(ports, b"CLUSTER", b"INFO", resp=resp)
     assert ours.kind == theirs.kind
     names, their_names = (
@@ -109,7 +109,9 @@ def test_info_has_valkeys_fields_in_valkeys_order(ports: tuple[int, int], resp: 
 
 @RESP_VERSIONS
 @pytest.mark.parametrize("question", [b"LINKS", b"MYID", b"MYSHARDID"])
-def test_the_other_questions_have_valkeys_shape(ports: tuple[int, int], resp: int, question: bytes) -> None:
+def test_links_myid_and_myshardid_match_valkey_shape(
+    ports: tuple[int, int], resp: int, question: bytes
+) -> None:
     ours, theirs = ask_both(ports, b"CLUSTER", question, resp=resp)
     if ours.kind == b"*":
         ours, theirs = ours.items[0], theirs.items[0]
@@ -120,7 +122,7 @@ def test_the_other_questions_have_valkeys_shape(ports: tuple[int, int], resp: in
 
 
 @pytest.mark.parametrize("question", [b"INFO", b"LINKS", b"MYID", b"NODES", b"SLOTS"])
-def test_scripts_are_answered_as_clients_are(ports: tuple[int, int], question: bytes) -> None:
+def test_cluster_replies_in_scripts_match_direct_replies(ports: tuple[int, int], question: bytes) -> None:
     script = b"return redis.call('CLUSTER', ARGV[1])"
     ours, theirs = ask_both(ports, b"EVAL", script, b"0", question)
     assert ours.kind == theirs.kind != b"-"
@@ -129,7 +131,7 @@ def test_scripts_are_answered_as_clients_are(ports: tuple[int, int], question: b
         assert ours.raw == ask(ports[0], b"CLUSTER", question).raw
 
 
-def test_replicas_are_listed_for_a_primary_only(ports: tuple[int, int]) -> None:
+def test_cluster_replicas_accepts_only_a_primary(ports: tuple[int, int]) -> None:
     my_id = ask(ports[0], b"CLUSTER", b"MYID").text
     listed = ask(ports[0], b"CLUSTER", b"REPLICAS", my_id)
     assert [NODE_LINE.fullmatch(line.text.decode()) is not None for line in listed] == [True]
@@ -162,12 +164,12 @@ def test_replicas_are_listed_for_a_primary_only(ports: tuple[int, int]) -> None:
         b"MSET a 1 b 2",
     ],
 )
-def test_mistakes_are_answered_in_valkeys_words(ports: tuple[int, int], command: bytes) -> None:
+def test_error_replies_match_valkey(ports: tuple[int, int], command: bytes) -> None:
     ours, theirs = ask_both(ports, *command.split())
     assert ours.raw == theirs.raw
 
 
-def test_a_replica_leads_a_shard_without_slots_and_gives_it_up_again(cluster: LocalCluster) -> None:
+def test_replicate_no_one_creates_an_empty_shard_and_is_reversible(cluster: LocalCluster) -> None:
     (_, first), (_, last) = cluster.addresses[0], cluster.addresses[-1]
 
     def primary() -> bytes:
@@ -180,12 +182,12 @@ def test_a_replica_leads_a_shard_without_slots_and_gives_it_up_again(cluster: Lo
     wait_until(lambda: primary() == b"-", "leading")
     assert ask(last, b"SET", b"k", b"v").text.startswith(b"MOVED ")
     assert ask(last, b"CLUSTER", b"REPLICATE", before).text == b"OK"
-    wait_until(lambda: primary() == before, "following again")
-    wait_until(lambda: b"master_link_status:up" in ask(last, b"INFO", b"replication").text, "a whole copy")
+    wait_until(lambda: primary() == before, "the return to the original primary")
+    wait_until(lambda: b"master_link_status:up" in ask(last, b"INFO", b"replication").text, "the full sync")
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_redis_py_reads_every_answer(cluster: LocalCluster, protocol: int) -> None:
+def test_redis_py_parses_all_cluster_replies(cluster: LocalCluster, protocol: int) -> None:
     host, port = cluster.addresses[0]
     with redis.RedisCluster(host=host, port=port, protocol=protocol) as client:
         assert len(client.get_primaries()) == len(client.get_replicas()) == 3
@@ -196,6 +198,6 @@ def test_redis_py_reads_every_answer(cluster: LocalCluster, protocol: int) -> No
         assert len(client.cluster_links(client.get_primaries()[0])) == 10
 
 
-def test_every_node_shows_the_same_slots(cluster: LocalCluster) -> None:
+def test_all_nodes_report_the_same_slots(cluster: LocalCluster) -> None:
     shown = {ask(port, b"CLUSTER", b"SLOTS").raw for _, port in cluster.addresses}
     assert len(shown) == 1

@@ -46,12 +46,12 @@ def received(subscriber: PubSub, until: bytes) -> list[bytes]:
     messages: list[bytes] = []
     while not messages or messages[-1] != until:
         message = subscriber.get_message(timeout=HEARD_WITHIN_S)
-        assert message is not None, f"heard {messages}, but not {until!r}"
+        assert message is not None, f"received {messages}, but not {until!r}"
         messages.append(message["data"])
     return messages
 
 
-def test_what_is_published_right_after_a_confirmation_arrives(nodes: list[Node]) -> None:
+def test_message_published_right_after_subscribe_confirmation_is_delivered(nodes: list[Node]) -> None:
     for number, (node, other) in enumerate(list(permutations(nodes, 2)) * 10):
         channel = f"fresh.{number}"
         subscriber = subscribed(node, channel, patterns=(f"{channel}*",))
@@ -61,7 +61,7 @@ def test_what_is_published_right_after_a_confirmation_arrives(nodes: list[Node])
         subscriber.close()
 
 
-def test_a_message_reaches_subscribers_on_every_node_in_order(nodes: list[Node]) -> None:
+def test_messages_reach_subscribers_on_every_node_in_order(nodes: list[Node]) -> None:
     subscribers = [subscribed(node, "news") for node in nodes]
     numbers = [b"%d" % number for number in range(100)]
     with nodes[0].pipeline(transaction=False) as pipeline:
@@ -73,7 +73,7 @@ def test_a_message_reaches_subscribers_on_every_node_in_order(nodes: list[Node])
         subscriber.close()
 
 
-def test_patterns_hear_what_is_published_elsewhere(nodes: list[Node]) -> None:
+def test_pattern_subscribers_receive_messages_from_other_nodes(nodes: list[Node]) -> None:
     subscriber = subscribed(nodes[4], patterns=("weather.*", "*.rain"))
     nodes[1].publish("weather.rain", "twice")
     nodes[1].publish("weather.sun", "once")
@@ -83,7 +83,7 @@ def test_patterns_hear_what_is_published_elsewhere(nodes: list[Node]) -> None:
     subscriber.close()
 
 
-def test_nobody_hears_what_nobody_has_subscribed_to_any_more(nodes: list[Node]) -> None:
+def test_unsubscribed_channel_is_no_longer_delivered(nodes: list[Node]) -> None:
     subscriber = subscribed(nodes[2], "news", "other")
     subscriber.unsubscribe("news")
     while (message := subscriber.get_message(timeout=HEARD_WITHIN_S)) and message["type"] != "unsubscribe":
@@ -94,7 +94,7 @@ def test_nobody_hears_what_nobody_has_subscribed_to_any_more(nodes: list[Node]) 
     subscriber.close()
 
 
-def test_a_shard_channel_is_heard_on_the_replica_too(nodes: list[Node]) -> None:
+def test_shard_channel_messages_reach_subscribers_on_the_replica(nodes: list[Node]) -> None:
     owner = next(index for index, node in enumerate(nodes[:3]) if _owns(node, "shard"))
     replica = next(
         node
@@ -110,7 +110,7 @@ def test_a_shard_channel_is_heard_on_the_replica_too(nodes: list[Node]) -> None:
     subscriber.close()
 
 
-def test_messages_flow_again_after_a_node_was_killed(cluster: LocalCluster, nodes: list[Node]) -> None:
+def test_delivery_resumes_after_a_node_is_killed(cluster: LocalCluster, nodes: list[Node]) -> None:
     subscriber = subscribed(nodes[1], "news")
     cluster.kill(0)
     cluster.wait_serving()
@@ -122,9 +122,7 @@ def test_messages_flow_again_after_a_node_was_killed(cluster: LocalCluster, node
     subscriber.close()
 
 
-def test_messages_flow_while_the_bus_is_replaced_and_the_next_one_knows_subscriptions(
-    cluster: LocalCluster, nodes: list[Node]
-) -> None:
+def test_messages_and_subscriptions_survive_a_bus_restart(cluster: LocalCluster, nodes: list[Node]) -> None:
     subscribers = [subscribed(node, "news") for node in nodes]
     for number in range(3):
         pid = cluster.status().bus.pid
@@ -144,7 +142,7 @@ def test_messages_flow_while_the_bus_is_replaced_and_the_next_one_knows_subscrip
         subscriber.close()
 
 
-def test_a_long_message_arrives_in_its_place(nodes: list[Node]) -> None:
+def test_large_message_is_delivered_in_order(nodes: list[Node]) -> None:
     subscriber = subscribed(nodes[1], "news")
     long = b"x" * (9 << 20)
     for message in (b"before", long, b"behind"):
@@ -153,7 +151,7 @@ def test_a_long_message_arrives_in_its_place(nodes: list[Node]) -> None:
     subscriber.close()
 
 
-def test_very_many_channels_are_known_to_all_when_they_are_confirmed(nodes: list[Node]) -> None:
+def test_bulk_subscription_is_active_cluster_wide_once_confirmed(nodes: list[Node]) -> None:
     many = [f"channel:{number}" for number in range(50_000)]
     subscriber = nodes[1].pubsub()
     subscriber.execute_command("SUBSCRIBE", *many)
@@ -177,7 +175,7 @@ def _owns(node: Node, channel: str) -> bool:
     return True
 
 
-def test_nodes_sleep_again_after_subscriptions_and_acknowledged_writes(nodes: list[Node]) -> None:
+def test_nodes_go_idle_after_subscriptions_and_acknowledged_writes(nodes: list[Node]) -> None:
     subscribers = [subscribed(node, "quiet") for node in nodes]
     answers: list[object] = []
     for node in nodes:
@@ -197,6 +195,6 @@ def test_nodes_sleep_again_after_subscriptions_and_acknowledged_writes(nodes: li
         # After 1.2 s, all timers set by the commands above have expired.
         return time.monotonic() - used_s > 1.2 and max(rates) < 200
 
-    wait_until(are_asleep, "nodes' falling asleep")
+    wait_until(are_asleep, "the nodes' return to idle")
     for subscriber in subscribers:
         subscriber.close()

@@ -49,7 +49,7 @@ def wait_equal(cluster: LocalCluster) -> None:
         except redis.RedisError:
             return False
 
-    wait_until(are_equal, "replicas' being equal to their primaries")
+    wait_until(are_equal, "replica convergence")
 
 
 def write(cluster: LocalCluster, value: str) -> None:
@@ -93,7 +93,7 @@ def test_a_killed_replica_catches_up(replicated: LocalCluster) -> None:
     assert read(replicated) == {"while a replica was away"}
 
 
-def test_a_primary_that_comes_back_empty_gets_its_data_from_its_replica(replicated: LocalCluster) -> None:
+def test_primary_restarted_empty_recovers_data_from_its_replica(replicated: LocalCluster) -> None:
     write(replicated, "before the crash")
     wait_equal(replicated)
     for primary, _ in pairs(replicated):
@@ -103,7 +103,7 @@ def test_a_primary_that_comes_back_empty_gets_its_data_from_its_replica(replicat
     wait_equal(replicated)
 
 
-def test_a_primary_that_comes_back_with_an_old_save_gets_what_its_replica_has(
+def test_primary_restarted_with_stale_snapshot_recovers_data_from_its_replica(
     replicated: LocalCluster,
 ) -> None:
     write(replicated, "saved")
@@ -119,7 +119,7 @@ def test_a_primary_that_comes_back_with_an_old_save_gets_what_its_replica_has(
     wait_equal(replicated)
 
 
-def test_a_stopped_replica_does_not_hold_up_its_primary(replicated: LocalCluster) -> None:
+def test_suspended_replica_does_not_block_its_primary(replicated: LocalCluster) -> None:
     _, replica = pairs(replicated)[0]
     assert replica.pid is not None
     os.kill(replica.pid, signal.SIGSTOP)
@@ -130,7 +130,7 @@ def test_a_stopped_replica_does_not_hold_up_its_primary(replicated: LocalCluster
     wait_equal(replicated)
 
 
-def test_all_data_survives_the_end_of_all_processes_in_append_only_files(tmp_path: Path) -> None:
+def test_aof_preserves_all_data_when_all_nodes_are_killed(tmp_path: Path) -> None:
     settings = {"enable-debug-command": "yes", "appendonly": "yes", "appendfsync": "always"}
     with LocalCluster(nodes=4, replicas=1, directory=tmp_path / "data", settings=settings) as cluster:
         write(cluster, "on disk")
@@ -143,7 +143,7 @@ def test_all_data_survives_the_end_of_all_processes_in_append_only_files(tmp_pat
         assert (tmp_path / "data" / "nodes" / cluster.status().nodes[0].name / "appendonlydir").is_dir()
 
 
-def test_a_write_that_was_acknowledged_is_on_a_replica(tmp_path: Path) -> None:
+def test_acknowledged_write_survives_a_primary_crash(tmp_path: Path) -> None:
     settings = {"enable-debug-command": "yes", "consistency": "acknowledged"}
     with LocalCluster(nodes=2, replicas=1, directory=tmp_path / "data", settings=settings) as cluster:
         wait_equal(cluster)
@@ -153,7 +153,7 @@ def test_a_write_that_was_acknowledged_is_on_a_replica(tmp_path: Path) -> None:
         assert read(cluster) == {"acknowledged"}
 
 
-def test_the_options_of_a_cluster_reach_its_nodes_and_stay_with_it(command_line: CommandLine) -> None:
+def test_cluster_options_reach_nodes_and_persist_across_restarts(command_line: CommandLine) -> None:
     words = ("--consistency", "acknowledged", "--ack-replicas", "1", "--save", "900", "1", "--save", "300 10")
     command_line.succeed("up", "--detach", "--nodes", "2", *words)
     command_line.succeed("down")

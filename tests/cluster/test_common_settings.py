@@ -30,11 +30,13 @@ def _refusal(command_line: CommandLine, *words: str, status: int = 2) -> str:
     return done.stderr
 
 
-def test_all_nodes_have_a_setting_also_after_each_kind_of_end(up: Up, command_line: CommandLine) -> None:
+def test_cluster_wide_setting_applies_to_all_nodes_and_survives_restarts(
+    up: Up, command_line: CommandLine
+) -> None:
     port = up(nodes=2, replicas=1)
     command_line.succeed("up", "--maxmemory", "90mb")
     said = command_line.succeed("config", "set", "maxmemory", "0.5gb", "slave-priority", "50")
-    assert said == "maxmemory is 512mb on all hosts now\nreplica-priority is 50 on all hosts now\n"
+    assert said == "set maxmemory to 512mb on all hosts\nset replica-priority to 50 on all hosts\n"
     assert [_value(port), _value(port + 1)] == [str(512 * MIB)] * 2
     assert _value(port, "replica-priority") == "50"
     # A per-node value lasts until the next cluster-wide change, even after CONFIG REWRITE.
@@ -48,11 +50,11 @@ def test_all_nodes_have_a_setting_also_after_each_kind_of_end(up: Up, command_li
     command_line.succeed("restart", str(port))
     assert _value(port) == str(512 * MIB)
     changed = command_line.run("up", "--maxmemory", "400mb")
-    assert (changed.returncode, changed.stderr.splitlines()[0]) == (0, "maxmemory is 400mb on all hosts now")
+    assert (changed.returncode, changed.stderr.splitlines()[0]) == (0, "maxmemory is now 400mb on all hosts")
     assert changed.stderr.splitlines()[1:] == [
         f"memory    ports {port}-{port + 1}: 400 MiB per node, noeviction (writes fail when full)"
     ]
-    assert "is up already" in command_line.run("up", "--maxmemory", "400mb").stderr
+    assert "is already running" in command_line.run("up", "--maxmemory", "400mb").stderr
     command_line.succeed("down")
     # A start script passes the same options every time, so they must not override a cluster-wide setting.
     started = command_line.run("up", "--detach", "--maxmemory", "95mb")
@@ -64,31 +66,34 @@ def test_all_nodes_have_a_setting_also_after_each_kind_of_end(up: Up, command_li
     assert [_value(port + number) for number in range(3)] == [str(95 * MIB)] * 3
 
 
-def test_what_one_node_cannot_follow_changes_none(up: Up, command_line: CommandLine) -> None:
+def test_setting_rejected_by_any_node_changes_no_node(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
     _node(port).set("large", "x" * (20 * MIB))
     for words, reason in (
         (("maxmemroy", "1gb"), "did you mean maxmemory?"),
         (("maxmemory", "1gbb"), "argument must be a memory value"),
-        (("maxmemory", "1mb"), "hardly any data has room"),
-        (("maxmemory", "100000gb"), "the system would end some of them"),
-        (("maxmemory", "20mb"), "MiB are used, and nothing is evicted: with 20mb"),
+        (("maxmemory", "1mb"), "leaves almost no memory for data"),
+        (("maxmemory", "100000gb"), "OOM killer"),
+        (("maxmemory", "20mb"), "eviction is off, so a limit of 20mb"),
         (("hz", "20", "maxmemory-policy", "oldest"), "must be one of"),
         (("tcp-backlog", "100"), "immutable"),
         (("cluster-node-timeout", "1000"), "`up --cluster-node-timeout VALUE`"),
-        (("consistency", "acknowledged"), "the bus of each host follows this too"),
+        (("consistency", "acknowledged"), "each host's bus also uses this setting"),
         (("requirepass", "secret"), "`pycluster acl`"),
-        (("bind", "0.0.0.0"), "each host has its own"),
+        (("bind", "0.0.0.0"), "per-host setting"),
         (("aclfile", "users.acl"), "`up --aclfile FILE`"),
-        (("port", "7000"), "keeps the ports that it was made with"),
-        (("maxclients", "4000000000"), f"{port}, {port + 1}: no room for 4000000000 clients"),
+        (("port", "7000"), "keeps the ports"),
+        (
+            ("maxclients", "4000000000"),
+            f"{port}, {port + 1}: the open file limit is too low for 4000000000 clients",
+        ),
         (("hz",), "has no value"),
     ):
         refused = _refusal(command_line, "config", "set", *words)
         assert reason in refused
         assert "secret" not in refused
-    assert "not set for all hosts" in _refusal(command_line, "config", "unset", "hz")
-    assert "no room for 4000000000 clients" in _refusal(command_line, "up", "--maxclients", "4000000000")
+    assert "not set cluster-wide" in _refusal(command_line, "config", "unset", "hz")
+    assert "too low for 4000000000 clients" in _refusal(command_line, "up", "--maxclients", "4000000000")
     name = "client-output-buffer-limit"
     command_line.succeed("config", "set", name, "normal 100mb 50mb 60")
     command_line.succeed("config", "set", name, "pubsub", "64mb", "16mb", "60")
@@ -100,24 +105,24 @@ def test_what_one_node_cannot_follow_changes_none(up: Up, command_line: CommandL
     assert (_value(port), _value(port, "hz")) == ("0", "10")
 
 
-def test_a_node_that_is_busy_or_dead_meanwhile_follows(up: Up, command_line: CommandLine) -> None:
+def test_busy_or_dead_node_applies_the_setting_when_it_recovers(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2)
     command_line.succeed("config", "set", "busy-reply-threshold", "100")
     with ThreadPoolExecutor(1) as pool:
         script = pool.submit(_node(port).eval, "while true do end", 0)
-        wait_until(lambda: "BUSY" in _said(port), "the node is busy")
+        wait_until(lambda: "BUSY" in _said(port), "the BUSY reply")
         done = command_line.run("config", "set", "hz", "20")
-        assert (done.returncode, done.stdout) == (0, "hz is 20 on all hosts now\n")
-        assert f"{port}: no answer" in done.stderr
+        assert (done.returncode, done.stdout) == (0, "set hz to 20 on all hosts\n")
+        assert f"{port}: not responding" in done.stderr
         assert _value(port + 1, "hz") == "20"
         _node(port).script_kill()
         with pytest.raises(redis.ResponseError, match="killed"):
             script.result()
-    wait_until(lambda: _value(port, "hz") == "20", "the node has heard of its setting")
+    wait_until(lambda: _value(port, "hz") == "20", "the setting update on the busy node")
     os.kill(command_line.pids()[str(port)], signal.SIGKILL)
     command_line.succeed("config", "set", "hz", "30")
-    wait_until(lambda: "PONG" in _said(port), "the node is back")
-    wait_until(lambda: _value(port, "hz") == "30", "it has the setting")
+    wait_until(lambda: "PONG" in _said(port), "the node restart")
+    wait_until(lambda: _value(port, "hz") == "30", "the setting update on the restarted node")
 
 
 def _said(port: int) -> str:
@@ -127,41 +132,37 @@ def _said(port: int) -> str:
         return f"BUSY {exc}" if isinstance(exc, redis.ResponseError) else ""
 
 
-def test_a_cluster_without_a_supervisor_changes_nothing_and_the_next_one_follows(
-    up: Up, command_line: CommandLine
-) -> None:
+def test_config_set_fails_without_a_supervisor_and_works_after_up(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     command_line.succeed("config", "set", "hz", "20")
     command_line.kill_supervisor()
-    assert "`pycluster up` on its host starts one" in _refusal(
-        command_line, "config", "set", "hz", "30", status=1
-    )
+    assert "run `pycluster up` on its host" in _refusal(command_line, "config", "set", "hz", "30", status=1)
     command_line.succeed("up", "--detach")
     assert _value(port, "hz") == "20"
     command_line.succeed("config", "set", "hz", "30")
     assert _value(port, "hz") == "30"
 
 
-def test_a_lost_state_is_made_again_with_the_settings_of_all(up: Up, command_line: CommandLine) -> None:
+def test_rebuilt_state_keeps_cluster_wide_settings(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     command_line.succeed("config", "set", "hz", "20")
     older = (command_line.path / "bus.state").read_bytes()
     command_line.succeed("config", "set", "hz", "30")
     command_line.succeed("down")
     (command_line.path / "bus.state").write_bytes(older)
-    assert "is an old copy" in command_line.run("up", "--detach").stderr
+    assert "is out of date" in command_line.run("up", "--detach").stderr
     command_line.succeed("up", "--detach", "--rebuild-state")
     assert _value(port, "hz") == "30"
-    assert "(set for all hosts)" in command_line.succeed("config", "get", "hz")
+    assert "(set cluster-wide)" in command_line.succeed("config", "get", "hz")
     command_line.succeed("config", "set", "hz", "40")
-    wait_until(lambda: _value(port, "hz") == "40", "the nodes follow again")
+    wait_until(lambda: _value(port, "hz") == "40", "the setting update after the rebuild")
 
 
-def test_users_are_the_same_on_all_nodes(up: Up, command_line: CommandLine) -> None:
+def test_acl_changes_apply_to_all_nodes(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2)
     command_line.succeed("up", "--user", "eve on >word ~* +@read")
     said = command_line.succeed("acl", "set", "ada", "on", ">hunter2", "~a*", "+@all", "-@dangerous")
-    assert said == "ada is the same on all nodes now\n"
+    assert said == "updated user ada on all nodes\n"
     command_line.succeed("acl", "set", "eve", "+set")
     for each in (port, port + 1):
         assert _node(each).acl_users() == ["ada", "default", "eve"]
@@ -171,20 +172,20 @@ def test_users_are_the_same_on_all_nodes(up: Up, command_line: CommandLine) -> N
     _node(port).execute_command("ACL", "SETUSER", "ada", "off")
     command_line.succeed("acl", "set", "bob", "off")
     listed = command_line.succeed("acl", "list")
-    assert f"(other rules on {port})" in listed
+    assert f"(different rules on {port})" in listed
     assert "hunter2" not in listed
     assert "hunter2" not in (command_line.path / "cluster.json").read_text()
     command_line.succeed("acl", "delete", "eve", "ada")
     command_line.succeed("restart", "--rolling")
     assert [_node(each).acl_users() for each in (port, port + 1)] == [["bob", "default"]] * 2
-    assert "there is no user eve" in _refusal(command_line, "acl", "delete", "eve")
+    assert "unknown user eve" in _refusal(command_line, "acl", "delete", "eve")
     assert "cannot be removed" in _refusal(command_line, "acl", "delete", "default")
     refused = _refusal(command_line, "acl", "set", "ada", "on", ">hunter2", "nonsense")
     assert "Syntax error" in refused
     assert "hunter2" not in refused
 
 
-def test_a_password_for_the_default_user_reaches_all_nodes(up: Up, command_line: CommandLine) -> None:
+def test_default_user_password_applies_to_all_nodes(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
     _node(port + 1).config_set("requirepass", "own")
     assert f"none  ((hidden) on {port + 1})" in command_line.succeed("config", "get", "requirepass")
@@ -201,11 +202,11 @@ def test_a_password_for_the_default_user_reaches_all_nodes(up: Up, command_line:
         assert _node(each, password="other").acl_users() == ["default"]
     command_line.succeed("down")
     started = command_line.run("up", "--detach", "--requirepass", "secret")
-    assert (started.returncode, "does not change its password" in started.stderr) == (0, True)
+    assert (started.returncode, "ignoring the given password" in started.stderr) == (0, True)
     assert _node(port, password="other").ping()
 
 
-def test_a_user_whom_one_node_has_is_deleted_as_well(up: Up, command_line: CommandLine) -> None:
+def test_acl_delete_removes_a_user_that_exists_on_only_one_node(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=3)
     _node(port + 1).execute_command("ACL", "SETUSER", "mallory", "on", "nopass", "+@all")
     _node(port + 1).config_rewrite()

@@ -32,7 +32,7 @@ def line(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     words = ("--port", str(port), "--console-port", str(port + 2))
     told = line.succeed("up", "--detach", "--nodes", "2", *words)
     assert f"http://127.0.0.1:{port + 2}/\n" in told
-    wait_until(lambda: get(line).status == 200, "the console")
+    wait_until(lambda: get(line).status == 200, "the console startup")
     yield line
     line.run("down")
 
@@ -51,14 +51,14 @@ def login(name: str) -> str:
     return f"Basic {base64.b64encode(f'{name}:secret'.encode()).decode()}"
 
 
-def test_it_shows_nodes_events_slow_commands_and_keys(line: CommandLine) -> None:
+def test_console_shows_nodes_events_slow_commands_and_big_keys(line: CommandLine) -> None:
     primary, replica = (plan.name for plan in line.config.nodes)
     with redis.Redis(port=int(primary)) as client:
         client.set(ODD_KEY, "x" * 100_000)
         client.config_set("slowlog-log-slower-than", 0)
         client.get(ODD_KEY)
         client.config_set("slowlog-log-slower-than", 10_000)
-    wait_until(lambda: data(line)["state"] == "ok", "all is well")
+    wait_until(lambda: data(line)["state"] == "ok", "a healthy cluster state")
     seen = data(line)
     assert [(row["name"], row["role"]) for row in seen["rows"]] == [
         (primary, "primary"),
@@ -68,12 +68,16 @@ def test_it_shows_nodes_events_slow_commands_and_keys(line: CommandLine) -> None
     assert seen["troubles"] == []
     # The event appears in the history a second later.
     leads = f"{primary} leads 0-16383"
-    wait_until(lambda: leads in [each["text"] for each in data(line)["events"]], "the first primary")
-    wait_until(lambda: f"GET {ODD_KEY}" in [each["call"] for each in data(line)["slow"]], "the slow log")
-    wait_until(lambda: ODD_KEY in [each["key"] for each in data(line)["big"]], "the biggest key")
+    wait_until(
+        lambda: leads in [each["text"] for each in data(line)["events"]], "the event for the first primary"
+    )
+    wait_until(
+        lambda: f"GET {ODD_KEY}" in [each["call"] for each in data(line)["slow"]], "the slow log entry"
+    )
+    wait_until(lambda: ODD_KEY in [each["key"] for each in data(line)["big"]], "the big key listing")
 
 
-def test_the_page_may_run_nothing_but_its_own_script(line: CommandLine) -> None:
+def test_page_allows_only_its_own_script_and_rejects_path_traversal(line: CommandLine) -> None:
     response = get(line, "/")
     assert (response.status, response.headers["Content-Type"]) == (200, "text/html; charset=utf-8")
     assert response.headers["Content-Security-Policy"].startswith("default-src 'none'; script-src 'sha256-")
@@ -103,12 +107,12 @@ def test_key_lists_follow_the_users_current_key_patterns(line: CommandLine) -> N
         client.set("shop:1", "x" * 100_000)
         client.set("payroll:1", "x" * 100_000)
         wait_until(
-            lambda: client.get("payroll:1") and "payroll:1" in str(data(line)["hot"]), "the key is hot"
+            lambda: client.get("payroll:1") and "payroll:1" in str(data(line)["hot"]), "the hot key listing"
         )
-    wait_until(lambda: big_keys() == {"shop:1", "payroll:1"}, "both keys are listed")
+    wait_until(lambda: big_keys() == {"shop:1", "payroll:1"}, "the listing of both keys")
     set_user(line, "shop", "on", ">secret", "~shop:*", "%W~payroll:*", "+info", "+hotkeys|top")
     assert "payroll" not in str(data(line, Authorization=login("shop")))
-    wait_until(lambda: big_keys(Authorization=login("shop")) == {"shop:1"}, "the readable key is listed")
+    wait_until(lambda: big_keys(Authorization=login("shop")) == {"shop:1"}, "the listing of the readable key")
     set_user(line, "shop", "resetkeys")
     assert big_keys(Authorization=login("shop")) == set()
 
@@ -156,13 +160,13 @@ def test_console_works_when_nodes_reach_maxclients(line: CommandLine) -> None:
         assert get(line).status == 200
 
 
-def test_it_listens_on_this_host_alone(line: CommandLine) -> None:
+def test_console_listens_only_on_localhost(line: CommandLine) -> None:
     with socket.socket() as other:
         # The bind succeeds only if the console does not listen on other addresses.
         other.bind(("127.0.0.2", line.config.console_port))
 
 
-def test_who_may_not_run_a_command_is_not_shown_what_it_tells(line: CommandLine) -> None:
+def test_console_hides_data_from_commands_the_user_may_not_run(line: CommandLine) -> None:
     clients = [redis.Redis(port=plan.port) for plan in line.config.nodes]
     for client in clients:
         client.execute_command("ACL", "SETUSER", "looker", "on", ">secret", "+info")
@@ -173,7 +177,7 @@ def test_who_may_not_run_a_command_is_not_shown_what_it_tells(line: CommandLine)
     assert (len(seen["rows"]), seen["slow"], seen["hot"], seen["big"]) == (2, None, None, None)
 
 
-def test_it_shows_limits_evictions_and_key_counts(line: CommandLine) -> None:
+def test_console_shows_limits_evictions_and_key_counts(line: CommandLine) -> None:
     with redis.Redis(port=line.config.port) as client:
         client.config_set("maxmemory", "32mb", "maxmemory-policy", "volatile-lru")
         names = [f"{{filler}}{number}" for number in range(400)]
@@ -211,16 +215,16 @@ def test_hung_nodes_are_in_the_event_list(line: CommandLine) -> None:
             lambda: (
                 spared <= {(each.process, each.outcome) for each in parse_hangs(last_lines(restarts, 65_536))}
             ),
-            "both nodes are spared",
+            "the record that both hung nodes were spared",
         )
     finally:
         processes[primary.node_id].send_signal(signal.SIGCONT)
     wait_until(lambda: is_listed(f"{primary.name} hangs"), "the primary's hang")
-    wait_until(lambda: is_listed(f"{primary.name} responds again"), "the primary's recovery")
+    wait_until(lambda: is_listed(f"{primary.name} is responding again"), "the primary's recovery")
     wait_until(lambda: is_listed(f"{replica.name} hung and was killed"), "the replica's hang")
 
 
-def test_a_cluster_that_is_up_stops_serving_it(line: CommandLine) -> None:
+def test_console_can_be_disabled_on_a_running_cluster(line: CommandLine) -> None:
     port = line.config.console_port
     line.succeed("up", "--console-port", "0")
 
@@ -228,6 +232,6 @@ def test_a_cluster_that_is_up_stops_serving_it(line: CommandLine) -> None:
         with socket.socket() as client:
             return client.connect_ex(("127.0.0.1", port)) != 0
 
-    wait_until(is_refused, "nobody listens")
+    wait_until(is_refused, "the console shutdown")
     taken = line.run("up", "--console-port", str(line.config.port))
-    assert (taken.returncode, "--console-port has to be another" in taken.stderr) == (2, True)
+    assert (taken.returncode, "choose another --console-port" in taken.stderr) == (2, True)

@@ -10,7 +10,7 @@ from support.waiting import wait_until
 Up = Callable[..., int]
 
 
-def test_a_replica_leads_where_the_primary_cannot_read_its_files(up: Up, command_line: CommandLine) -> None:
+def test_replica_is_promoted_if_the_primary_cannot_load_its_files(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
     assert redis.Redis(port=port).set("key", "value")
     command_line.succeed("down")
@@ -18,12 +18,12 @@ def test_a_replica_leads_where_the_primary_cannot_read_its_files(up: Up, command
     dump.write_bytes(dump.read_bytes()[:-20])
     shown = command_line.succeed("up", "--detach")
     assert "1 node serves" in shown
-    assert f"{port} keeps ending" in shown
+    assert f"{port} keeps crashing" in shown
     assert redis.Redis(port=port + 1).get("key") == b"value"
     assert command_line.status()["state"] == "degraded"
     # Without the corrupt file, the node starts and does a full sync.
     dump.unlink()
-    wait_until(lambda: command_line.status()["state"] == "ok", "the node is back")
+    wait_until(lambda: command_line.status()["state"] == "ok", "the node's recovery")
     command_line.succeed("down")
     shutil.rmtree(dump.parent)
     assert "2 nodes serve" in command_line.succeed("up", "--detach")

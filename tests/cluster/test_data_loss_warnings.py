@@ -47,7 +47,7 @@ def start(line: CommandLine, *options: str) -> tuple[int, str]:
     return port, line.succeed("up", "-d", "--nodes", "1", "--replicas", "0", "--port", str(port), *options)
 
 
-def test_smaller_share_is_announced_and_needs_confirmation_on_a_terminal(command_line: CommandLine) -> None:
+def test_shrinking_node_memory_warns_and_needs_confirmation_on_a_terminal(command_line: CommandLine) -> None:
     port, output = start(command_line, "--cache", "60MiB")
     assert f"cluster   created in {command_line.path}\n" in output
     assert f"memory    port {port}: 60 MiB per node, allkeys-s3fifo\n" in output
@@ -58,7 +58,7 @@ def test_smaller_share_is_announced_and_needs_confirmation_on_a_terminal(command
             assert (status, PROMPT in output) == (CANCELLED, True), output
             assert f"port {port}: maxmemory will be 30 MiB per node, was 60 MiB per node" in output
         for refused_words, cause in (
-            (("add-node", "--count", "3"), "--cache 60mb is too little"),
+            (("add-node", "--count", "3"), "--cache 60mb is too small"),
             (("config", "set", "maxmemory", "8mb"), "a node needs 16mb"),
         ):
             refused = command_line.run(*refused_words)
@@ -74,7 +74,7 @@ def test_smaller_share_is_announced_and_needs_confirmation_on_a_terminal(command
             rf"warning: port {port}: up to (\S+) MiB of \S+ MiB of data will be evicted", added.stderr
         )
         assert found is not None, added.stderr
-        wait_until(lambda: client.info("memory")["used_memory"] < 31 * MIB, "the node has evicted")
+        wait_until(lambda: client.info("memory")["used_memory"] < 31 * MIB, "eviction")
         assert 0.7 * float(found[1]) < (keys - client.dbsize()) / 10 < float(found[1]) + 1
 
     # For a stopped cluster, the estimate comes from the snapshot.

@@ -36,7 +36,7 @@ def _wait_serving(command_line: CommandLine, *killed_pids: int) -> None:
     control.request(command_line.directory.control_socket, {"t": "Wait", "without_pids": list(killed_pids)})
 
 
-def test_a_killed_node_comes_back_by_itself(cluster: LocalCluster) -> None:
+def test_killed_node_is_restarted(cluster: LocalCluster) -> None:
     restarts = cluster.status().nodes[0].restarts
     killed = cluster.kill(0)
     cluster.wait_serving()
@@ -46,14 +46,14 @@ def test_a_killed_node_comes_back_by_itself(cluster: LocalCluster) -> None:
     assert cluster.status().state == "ok"
 
 
-def test_no_core_dump_holds_up_the_end_of_a_node(cluster: LocalCluster) -> None:
+def test_core_dumps_are_disabled_so_crashed_nodes_exit_quickly(cluster: LocalCluster) -> None:
     pid = cluster.status().nodes[0].pid
     assert pid is not None
     soft, _hard = resource.prlimit(pid, resource.RLIMIT_CORE)
     assert soft <= 1
 
 
-def test_all_nodes_killed_at_once_come_back(cluster: LocalCluster) -> None:
+def test_all_nodes_are_restarted_after_being_killed_at_once(cluster: LocalCluster) -> None:
     for index in range(len(cluster.addresses)):
         cluster.kill(index)
     cluster.wait_serving()
@@ -62,7 +62,7 @@ def test_all_nodes_killed_at_once_come_back(cluster: LocalCluster) -> None:
         assert client.set("key", "value")
 
 
-def test_a_killed_supervisor_disturbs_no_client_and_the_next_one_adopts(
+def test_supervisor_crash_does_not_affect_clients_and_nodes_are_adopted(
     up: Up, command_line: CommandLine
 ) -> None:
     port = up()
@@ -91,7 +91,7 @@ def test_an_adopted_node_is_restarted_when_it_dies(up: Up, command_line: Command
     assert command_line.status()["state"] == "ok"
 
 
-def test_only_what_is_missing_is_started_by_the_next_supervisor(up: Up, command_line: CommandLine) -> None:
+def test_new_supervisor_starts_only_missing_nodes(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()
     _kill(command_line.supervisor)
@@ -119,7 +119,7 @@ def test_status_and_down_work_without_a_supervisor(up: Up, command_line: Command
     assert adoption.running_bus(command_line.directory) is None
 
 
-def test_a_killed_bus_comes_back_while_nodes_serve(up: Up, command_line: CommandLine) -> None:
+def test_killed_bus_is_restarted_while_nodes_keep_serving(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()
     bus = adoption.running_bus(command_line.directory)
@@ -136,7 +136,7 @@ def test_a_killed_bus_comes_back_while_nodes_serve(up: Up, command_line: Command
     assert wait_for_exit([successor], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
 
 
-def test_a_killed_nursery_takes_nobody_with_it_and_is_replaced(up: Up, command_line: CommandLine) -> None:
+def test_killed_fork_server_is_replaced_without_affecting_nodes(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()
     _kill(_nursery_of(command_line.supervisor))

@@ -22,7 +22,7 @@ from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.ports import free_port_range
 
 
-def test_doctor_closes_a_slot_and_makes_a_lost_state_again(
+def test_doctor_fix_closes_an_open_slot_and_rebuilds_lost_state(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
     port = up(nodes=2, replicas=0)
@@ -48,12 +48,12 @@ def test_doctor_closes_a_slot_and_makes_a_lost_state_again(
     assert command_line.succeed("doctor", "--fix") == f"{port + 1}, slot 0: closed\n"
     command_line.succeed("down")
     (command_line.path / STATE_NAME).unlink()
-    assert command_line.succeed("doctor", "--fix").startswith("bus.state: made again")
+    assert command_line.succeed("doctor", "--fix").startswith("bus.state: rebuilt")
     command_line.succeed("up", "--detach")
     assert node.get("{3560}") == "value"
 
 
-def test_a_directory_without_a_cluster_is_wrong_input(command_line: CommandLine) -> None:
+def test_doctor_on_a_directory_without_a_cluster_is_a_usage_error(command_line: CommandLine) -> None:
     refused = command_line.run("doctor")
     assert (refused.returncode, refused.stdout, refused.stderr.count("\n")) == (2, "", 1)
 
@@ -86,7 +86,7 @@ def apply_remedy(line: CommandLine, problem: str) -> str:
 
 
 def wait_healthy(line: CommandLine) -> None:
-    wait_until(lambda: not findings(line), "no findings")
+    wait_until(lambda: not findings(line), "a clean doctor report")
 
 
 def test_remedies_work_without_a_supervisor(up: Callable[..., int], command_line: CommandLine) -> None:
@@ -95,19 +95,19 @@ def test_remedies_work_without_a_supervisor(up: Callable[..., int], command_line
     replica = adoption.running_node(command_line.directory, command_line.config.nodes[1])
     assert replica is not None
     replica.identity.send_signal(signal.SIGKILL)
-    wait_until(lambda: not replica.identity.is_alive(), "the replica has exited")
+    wait_until(lambda: not replica.identity.is_alive(), "the replica's exit")
     assert "restart" not in apply_remedy(command_line, f"{port + 1}: it does not answer")
     wait_healthy(command_line)
 
     command_line.supervisor.send_signal(signal.SIGSTOP)
-    wait_until(command_line.supervisor.is_suspended, "the supervisor is suspended")
-    apply_remedy(command_line, "supervisor: it is suspended")
+    wait_until(command_line.supervisor.is_suspended, "the supervisor's suspension")
+    apply_remedy(command_line, "supervisor: suspended")
     wait_healthy(command_line)
 
     command_line.kill_supervisor()
     with redis.Redis(port=port + 1) as client:
         client.config_set("requirepass", "secret")
-    assert f"&& pycluster restart {port + 1}" in apply_remedy(command_line, "another password")
+    assert f"&& pycluster restart {port + 1}" in apply_remedy(command_line, "differ from those on most nodes")
     wait_healthy(command_line)
 
 
@@ -116,7 +116,7 @@ def test_remedy_aborts_an_endless_script(up: Callable[..., int], command_line: C
     with redis.Redis(port=port) as client, socket.create_connection(("127.0.0.1", port)) as blocked:
         client.config_set("busy-reply-threshold", 10)
         blocked.sendall(b'EVAL "while true do end" 0\r\n')
-        apply_remedy(command_line, "abort its script")
+        apply_remedy(command_line, "abort the running script")
         wait_healthy(command_line)
 
 

@@ -49,7 +49,7 @@ def last_change(command_line: CommandLine, before: str) -> FailoverRecord:
     def passages() -> list[FailoverRecord]:
         return [each for each in read_history(path) if each.before == before]
 
-    wait_until(lambda: bool(passages()), "the line about the change")
+    wait_until(lambda: bool(passages()), "the failover record")
     return passages()[-1]
 
 
@@ -57,7 +57,7 @@ def last_change(command_line: CommandLine, before: str) -> FailoverRecord:
 def port(up: Up, command_line: CommandLine) -> int:
     """The first port of a cluster of two primaries, each with a fully synced replica."""
     port = up(nodes=4, replicas=1)
-    wait_until(lambda: is_whole(command_line), "the first synchronisation")
+    wait_until(lambda: is_whole(command_line), "the initial sync")
     return port
 
 
@@ -78,7 +78,7 @@ def keys_of(port: int, client: Cluster[str]) -> list[str]:
     return [key for key in keys if any(start <= key_slot(key.encode()) <= end for start, end in slots)][:20]
 
 
-def test_a_killed_primarys_replica_leads_with_its_data_and_the_dead_one_follows(
+def test_killed_primary_fails_over_without_data_loss_and_rejoins_as_replica(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
     keys = keys_of(port, client)
@@ -88,7 +88,7 @@ def test_a_killed_primarys_replica_leads_with_its_data_and_the_dead_one_follows(
     os.kill(command_line.pids()[str(port)], signal.SIGKILL)
     assert [client.get(key) for key in keys] == keys
     client.set(keys[0], "newer")
-    wait_until(lambda: is_whole(command_line), "the dead node's return")
+    wait_until(lambda: is_whole(command_line), "the restart of the killed node")
     assert node(command_line, port).role == "replica"
     assert client.get(keys[0]) == "newer"
     last = last_change(command_line, str(port))
@@ -97,7 +97,7 @@ def test_a_killed_primarys_replica_leads_with_its_data_and_the_dead_one_follows(
     assert f"({port} exited)" in command_line.succeed("status")
 
 
-def test_replicas_take_over_while_there_is_no_supervisor(
+def test_failover_works_without_a_supervisor(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
     keys, victim = keys_of(port, client), command_line.pids()[str(port)]
@@ -108,7 +108,7 @@ def test_replicas_take_over_while_there_is_no_supervisor(
     assert client.get(keys[0]) == "value"
 
 
-def test_a_stopped_primary_is_replaced_and_never_answers_again(
+def test_hung_primary_is_killed_and_replaced(
     up: Up, client: Cluster[str], port: int, command_line: CommandLine
 ) -> None:
     keys, victim = keys_of(port, client), adoption.running_nodes(command_line.directory, command_line.config)
@@ -119,7 +119,7 @@ def test_a_stopped_primary_is_replaced_and_never_answers_again(
     assert last_change(command_line, str(port)).reason == "hung"
 
 
-def test_a_replica_that_is_asked_to_takes_over_and_a_second_request_says_what_is(
+def test_cluster_failover_promotes_the_replica_and_is_rejected_on_a_primary(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
     nodes = report(command_line).nodes
@@ -132,7 +132,7 @@ def test_a_replica_that_is_asked_to_takes_over_and_a_second_request_says_what_is
         client.execute("CLUSTER", "FAILOVER", node=address)
 
 
-def test_a_replica_with_no_failover_leads_only_when_it_is_asked_to(
+def test_no_failover_replica_is_promoted_only_on_request(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
     key = keys_of(port, client)[0]
@@ -145,7 +145,7 @@ def test_a_replica_with_no_failover_leads_only_when_it_is_asked_to(
     os.kill(command_line.pids()[str(port)], signal.SIGKILL)
     assert client.get(key) == "value"
     assert node(command_line, port).role == "primary"
-    wait_until(lambda: is_whole(command_line), "the replica's synchronisation")
+    wait_until(lambda: is_whole(command_line), "the replica's resync")
     client.execute("CLUSTER", "FAILOVER", node=address)
     assert node(command_line, replica.port).role == "primary"
     assert client.get(key) == "value"
@@ -162,27 +162,27 @@ def new_link(primary: redis.Redis, replica: redis.Redis) -> str:
 
     before = ids()
     replica.client_kill_filter(_type="master")
-    wait_until(lambda: bool(ids() - before), "the replica's new link")
+    wait_until(lambda: bool(ids() - before), "the replica's reconnect")
     return (ids() - before).pop()
 
 
-def test_a_replica_whose_link_was_cut_does_not_take_over_and_each_write_is_confirmed(
+def test_disconnected_replica_is_not_promoted_and_writes_stay_acknowledged(
     up: Up, command_line: CommandLine
 ) -> None:
     port = up(nodes=3, replicas=2)
     command_line.succeed("up", "--consistency", "acknowledged", "--repl-backlog-size", "16kb")
-    wait_until(lambda: is_whole(command_line), "the first synchronisation")
+    wait_until(lambda: is_whole(command_line), "the initial sync")
     primary, cut = (redis.Redis(port=each, socket_timeout=20) for each in (port, port + 1))
     primary.config_set("repl-diskless-sync-delay", 10)
     link_id = new_link(primary, cut)
-    wait_until(lambda: is_whole(command_line), "the copy on its new link")
+    wait_until(lambda: is_whole(command_line), "the resync on the new link")
     with primary.pipeline(transaction=False) as commands:
         commands.execute_command("CLIENT", "KILL", "ID", link_id)
         # Overrun the backlog, so that the replica must wait for a full resync when it reconnects.
         for _ in range(20):
             commands.set("large", bytes(100_000))
         commands.execute()
-    wait_until(lambda: "wait_bgsave" in str(primary.info("replication")), "the replica asks for all data")
+    wait_until(lambda: "wait_bgsave" in str(primary.info("replication")), "the replica's full resync request")
     with ThreadPoolExecutor() as threads:
         asked = threads.submit(cut.execute_command, "CLUSTER", "FAILOVER")
         for count in itertools.count():
@@ -193,13 +193,13 @@ def test_a_replica_whose_link_was_cut_does_not_take_over_and_each_write_is_confi
     assert "no replica of this shard has all data" in str(asked.exception())
     assert node(command_line, port + 1).link == "down"
     primary.config_set("repl-diskless-sync-delay", 0)
-    wait_until(lambda: is_whole(command_line), "all data at the replica")
+    wait_until(lambda: is_whole(command_line), "the full resync")
     assert cut.execute_command("CLUSTER", "FAILOVER")
-    wait_until(lambda: node(command_line, port + 1).role == "primary", "its turn")
+    wait_until(lambda: node(command_line, port + 1).role == "primary", "the replica's promotion")
     assert cut.get("count") == str(count).encode()
 
 
-def test_a_replica_moves_to_another_primary_and_stands_in_for_that_one(
+def test_replica_moved_to_another_shard_can_be_promoted_there(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
     before = {each.primary: each for each in report(command_line).nodes if each.role == "replica"}
@@ -208,14 +208,14 @@ def test_a_replica_moves_to_another_primary_and_stands_in_for_that_one(
     for key in keys:
         client.set(key, key)
     assert client.execute("CLUSTER", "REPLICATE", primary.node_id, node=("127.0.0.1", moved.port)) == "OK"
-    wait_until(lambda: node(command_line, moved.port).primary == str(port + 1), "the move")
-    wait_until(lambda: is_whole(command_line), "the other shard's data")
+    wait_until(lambda: node(command_line, moved.port).primary == str(port + 1), "the replica migration")
+    wait_until(lambda: is_whole(command_line), "the sync with the new primary")
     assert client.execute("CLUSTER", "FAILOVER", node=("127.0.0.1", moved.port)) == "OK"
     assert node(command_line, moved.port).role == "primary"
     assert [client.get(key) for key in keys] == keys
 
 
-def test_all_processes_are_restarted_one_after_the_other_and_nothing_is_lost(
+def test_rolling_restart_replaces_all_processes_without_data_loss(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
     before = command_line.pids()
@@ -227,13 +227,13 @@ def test_all_processes_are_restarted_one_after_the_other_and_nothing_is_lost(
     assert [client.get(key) for key in keys] == keys
 
 
-def test_a_short_chaos_breaks_no_promise(command_line: CommandLine) -> None:
+def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> None:
     port = free_port_range(6)
     options = ("--consistency", "acknowledged", "--cluster-node-timeout", "1000", "--save", "")
     command_line.succeed("up", "--detach", "--nodes", "6", "--replicas", "1", "--port", str(port), *options)
     page = command_line.directory.path / "run.html"
     told = command_line.succeed("chaos", "--seconds", "15", "--html", str(page))
-    assert "0 keys have lost a confirmed write, 0 histories are not linearizable" in told
+    assert "0 keys lost an acknowledged write, 0 histories are not linearizable" in told
     assert "<svg" in page.read_text()
     history = command_line.directory.path / "run.jsonl"
     told = command_line.succeed(
@@ -243,17 +243,17 @@ def test_a_short_chaos_breaks_no_promise(command_line: CommandLine) -> None:
     commands = {json.loads(line)["command"] for line in history.read_text().splitlines()}
     assert commands >= {"GET", "SET", "SET IFEQ", "MULTI", "EVAL", "WATCH, MULTI"}
     told = command_line.succeed("chaos", "--scenario", "stopped_past_its_timeout")
-    assert "its process is gone" in told
+    assert "the old process has exited" in told
     lines = command_line.succeed("history", "--json").splitlines()
     assert all(json.loads(line)["after"] for line in lines)
 
 
-def test_a_primary_and_its_replica_stopped_together_are_waited_for(command_line: CommandLine) -> None:
+def test_shard_waits_when_primary_and_replica_hang_together(command_line: CommandLine) -> None:
     port = free_port_range(2)
     command_line.succeed("up", "-d", "--nodes", "2", "--port", str(port), "--cluster-node-timeout", "500")
-    wait_until(lambda: is_whole(command_line), "the first synchronisation")
+    wait_until(lambda: is_whole(command_line), "the initial sync")
     wait_until(
-        lambda: bool(load_cluster_map(command_line.directory).shards[0].in_sync_set), "a copy that counts"
+        lambda: bool(load_cluster_map(command_line.directory).shards[0].in_sync_set), "an in-sync replica"
     )
     pids = command_line.pids()
 
@@ -266,9 +266,11 @@ def test_a_primary_and_its_replica_stopped_together_are_waited_for(command_line:
         client.set("key", "value")
         for pid in pids.values():
             os.kill(pid, signal.SIGSTOP)
-        wait_until(lambda: f"{port} or {port + 1}, which hang" in waits(), "the shard waits for both")
+        wait_until(
+            lambda: f"{port} or {port + 1}, which hang" in waits(), "the shard's report of both hung nodes"
+        )
         for pid in pids.values():
             os.kill(pid, signal.SIGCONT)
-        wait_until(lambda: not waits(), "the shard goes on")
-    wait_until(lambda: is_whole(command_line), "both nodes")
+        wait_until(lambda: not waits(), "the shard's recovery")
+    wait_until(lambda: is_whole(command_line), "the recovery of both nodes")
     assert [redis.Redis(port=each).dbsize() for each in (port, port + 1)] == [1, 1]

@@ -42,7 +42,7 @@ def _lose_all_processes(command_line: CommandLine) -> None:
     assert wait_for_exit(nodes, timeout_ms=60_000) == []
 
 
-def test_the_append_only_file_is_whole_when_up_ends(full_port: int, command_line: CommandLine) -> None:
+def test_aof_is_complete_when_up_returns(full_port: int, command_line: CommandLine) -> None:
     command_line.succeed("up", "--appendonly", "yes", "--appendfsync", "always")
     _node(full_port).set("late", "1")
     _lose_all_processes(command_line)
@@ -50,29 +50,27 @@ def test_the_append_only_file_is_whole_when_up_ends(full_port: int, command_line
     assert _node(full_port).dbsize() == KEYS + 1
 
 
-def test_up_and_status_say_that_the_append_only_file_could_not_be_written(
-    full_port: int, command_line: CommandLine
-) -> None:
+def test_up_status_and_doctor_report_a_failed_aof_rewrite(full_port: int, command_line: CommandLine) -> None:
     [plan] = command_line.config.nodes
     in_the_way = command_line.directory.node_directory(plan) / "appendonlydir" / "temp-appendonly.aof.base"
     (in_the_way / "full").mkdir(parents=True)
     done = command_line.run("up", "--appendonly", "yes")
     assert done.returncode == 1
-    assert f"{full_port} could not write its append-only file: see " in done.stderr
+    assert f"{full_port} could not rewrite its append-only file: see " in done.stderr
     for command in ("status", "doctor"):
         looked = command_line.run(command)
         assert looked.returncode == 1
         assert "could not rewrite its append-only file" in looked.stdout
     # Repeating the command retries the rewrite, whether or not the obstacle has been removed.
     again = command_line.run("up", "--appendonly", "yes")
-    assert (again.returncode, "could not write its append-only file" in again.stderr) == (1, True)
+    assert (again.returncode, "could not rewrite its append-only file" in again.stderr) == (1, True)
     shutil.rmtree(in_the_way)
     command_line.succeed("up", "--appendonly", "yes")
     assert command_line.status()["state"] == "ok"
-    assert "this cluster is up already" in command_line.run("up", "--appendonly", "yes").stderr
+    assert "is already running" in command_line.run("up", "--appendonly", "yes").stderr
 
 
-def test_a_first_dump_that_failed_is_written_when_saving_is_asked_for_again(
+def test_failed_first_snapshot_is_retried_when_up_is_repeated(
     full_port: int, command_line: CommandLine
 ) -> None:
     [plan] = command_line.config.nodes
@@ -87,7 +85,7 @@ def test_a_first_dump_that_failed_is_written_when_saving_is_asked_for_again(
     assert dump.is_file()
 
 
-def test_the_data_is_saved_when_up_has_switched_saving_on(full_port: int, command_line: CommandLine) -> None:
+def test_snapshot_is_on_disk_when_up_enables_saving(full_port: int, command_line: CommandLine) -> None:
     # Loaded data does not count as changes, so no save point is ever reached.
     command_line.succeed("restart", str(full_port))
     _node(full_port).config_set("rdb-key-save-delay", KEY_DELAY_US)
@@ -97,7 +95,7 @@ def test_the_data_is_saved_when_up_has_switched_saving_on(full_port: int, comman
     assert _node(full_port).dbsize() == KEYS
 
 
-def test_nodes_that_outlived_their_supervisor_save_what_they_have(
+def test_adopted_nodes_save_their_data_when_up_enables_saving(
     full_port: int, command_line: CommandLine
 ) -> None:
     [plan] = command_line.config.nodes

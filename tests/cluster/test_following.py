@@ -12,7 +12,7 @@ from support.command_line import CommandLine
 from pycluster.supervisor.directory import adoption
 
 
-def test_each_change_is_told_with_its_reason(up: Callable[..., int], command_line: CommandLine) -> None:
+def test_follow_reports_each_event_with_its_reason(up: Callable[..., int], command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
     words = [sys.executable, "-m", "pycluster.supervisor", "history", "--follow", "--json"]
     with (
@@ -38,11 +38,11 @@ def test_each_change_is_told_with_its_reason(up: Callable[..., int], command_lin
         assert replica is not None
         replica.identity.send_signal(signal.SIGKILL)
         told = next_line("restart")
-        assert (told["text"], told["reason"]) == (f"{port + 1} ended and starts again", "SIGKILL")
+        assert (told["text"], told["reason"]) == (f"{port + 1} exited and is restarting", "SIGKILL")
 
         command_line.succeed("add-node", "--replicas", "0")
         joined = next_line("member")["text"]
-        assert joined.endswith(" has joined")
+        assert joined.endswith(" joined the cluster")
         newcomer = joined.split()[0]
         command_line.succeed("move-slots", "0-99", "--to", newcomer)
         assert next_line("move")["text"] == f"slots 0-99 have moved from {port} to {newcomer}"

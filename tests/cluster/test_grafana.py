@@ -75,7 +75,7 @@ def query(command_line: CommandLine, tmp_path: Path) -> Iterator[Callable[[str],
     server.wait()
 
 
-def test_each_query_of_the_board_gives_data(
+def test_every_dashboard_query_returns_data(
     query: Callable[[str], list[Any]], command_line: CommandLine
 ) -> None:
     board = json.loads((FOLDER / "pycluster.json").read_text())
@@ -84,10 +84,10 @@ def test_each_query_of_the_board_gives_data(
     with redis.Redis(port=command_line.config.port) as client:
         client.set("key", 1)
         client.get("key")
-        wait_until(lambda: len(query("redis_up == 1")) == 2, "Prometheus has the metrics")
+        wait_until(lambda: len(query("redis_up == 1")) == 2, "the first scrape")
         for expression in expressions:
             filled = expression.replace("$__rate_interval", "10s").replace("$instance", ".*")
-            wait_until(lambda filled=filled: query(filled) != [], f"there is data for {filled}")  # type: ignore[misc]
+            wait_until(lambda filled=filled: query(filled) != [], f"data for {filled}")  # type: ignore[misc]
     assert query("ALERTS") == []
 
 
@@ -125,7 +125,7 @@ def check_rules(folder: Path, *tests: dict[str, Any]) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_each_fault_has_its_alert_and_a_healthy_cluster_none(tmp_path: Path) -> None:
+def test_each_fault_fires_its_alert_and_a_healthy_cluster_fires_none(tmp_path: Path) -> None:
     healthy = {
         "redis_up": 1,
         "redis_cluster_slots_ok": 16384,

@@ -38,7 +38,7 @@ def slot_count(node: dict[str, Any]) -> int:
     return sum(end - start + 1 for start, end in node["slots"])
 
 
-def test_a_new_primary_and_its_replica_join_and_come_up_again_with_the_others(
+def test_added_primary_and_replica_persist_across_a_cluster_restart(
     up: Up, command_line: CommandLine
 ) -> None:
     port = up(nodes=2, replicas=1)
@@ -57,16 +57,14 @@ def test_a_new_primary_and_its_replica_join_and_come_up_again_with_the_others(
     assert client.get("kept") == "1"
 
 
-def test_a_node_gets_another_replica(up: Up, command_line: CommandLine) -> None:
+def test_add_node_replica_of_adds_a_replica(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=0)
     assert command_line.succeed("add-node", "--replica-of", str(port)) == f"{port + 2} replicates {port}\n"
     redis.RedisCluster("127.0.0.1", port).set("{3560}", 1)
-    wait_until(lambda: nodes_of(command_line)[str(port + 2)]["link"] == "up", "a copy")
+    wait_until(lambda: nodes_of(command_line)[str(port + 2)]["link"] == "up", "the new replica's sync")
 
 
-def test_a_node_that_was_joining_when_the_supervisor_died_joins_with_the_next(
-    up: Up, command_line: CommandLine
-) -> None:
+def test_added_node_serves_after_a_supervisor_crash(up: Up, command_line: CommandLine) -> None:
     up(nodes=2, replicas=0)
     before = command_line.config
     command_line.succeed("add-node")
@@ -121,9 +119,7 @@ class Load:
         return calls
 
 
-def test_three_primaries_become_five_and_three_again_while_clients_go_on(
-    up: Up, command_line: CommandLine
-) -> None:
+def test_scaling_from_three_to_five_primaries_and_back_under_load(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=6, replicas=1)
     redis_py = partial(redis.RedisCluster, decode_responses=True)
     with Load(port, redis_py, redis_py, Cluster, Cluster) as load:
@@ -142,7 +138,7 @@ def test_three_primaries_become_five_and_three_again_while_clients_go_on(
     assert command_line.status()["state"] == "ok"
 
 
-def test_ctrl_c_leaves_each_slot_with_one_owner_and_the_same_command_goes_on(
+def test_interrupted_move_slots_keeps_one_owner_per_slot_and_can_be_resumed(
     up: Up, command_line: CommandLine
 ) -> None:
     port = up(nodes=2, replicas=0)
@@ -153,7 +149,10 @@ def test_ctrl_c_leaves_each_slot_with_one_owner_and_the_same_command_goes_on(
         client.set(f"{{{tag}}}{number}", "x" * VALUE_BYTES)
     words = [*pycluster(), "move-slots", "--dir", str(command_line.path), "0-8191", "--to", str(port + 1)]
     with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as command:
-        wait_until(lambda: slot_count(nodes_of(command_line)[str(port)]) < SLOT_COUNT // 2, "a first portion")
+        wait_until(
+            lambda: slot_count(nodes_of(command_line)[str(port)]) < SLOT_COUNT // 2,
+            "the first batch of slots",
+        )
         command.send_signal(signal.SIGINT)
         _, told = command.communicate(timeout=COMMAND_TIMEOUT_S)
     assert command.returncode == 130
@@ -184,22 +183,27 @@ def small(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     ("words", "part"),
     [
         ("add-node --replica-of 1", "no node '1' here"),
-        ("add-node --replica-of {0} --replicas 1", "--replicas is for new primaries"),
-        ("add-node --port {0} --replicas 0", "port {0} is in use; --port chooses others"),
-        ("add-node --port {taken} --replicas 0", "port {taken} is in use; --port chooses others"),
+        ("add-node --replica-of {0} --replicas 1", "--replicas cannot be combined with --replica-of"),
+        ("add-node --port {0} --replicas 0", "port {0} is in use; choose other ports with --port"),
+        ("add-node --port {taken} --replicas 0", "port {taken} is in use; choose other ports with --port"),
         ("add-node --count 0", "--count"),
         ("remove-node 1", "no node '1' here"),
-        ("remove-node {2}", "{2} has the only copy of what {0} holds: `add-node --replica-of {0}`"),
-        ("move-slots 0-10 10 --to {1}", "slot 10 is named twice"),
-        ("move-slots 16384 --to {1}", "there is no slot 16384"),
+        ("remove-node {2}", "{2} is the only replica of {0}; add another with `add-node --replica-of {0}`"),
+        ("move-slots 0-10 10 --to {1}", "slot 10 is specified more than once"),
+        ("move-slots 16384 --to {1}", "slot 16384 is out of range"),
         ("move-slots 0 --to 1", "no node '1' for slots"),
-        ("move-slots 0-8000 --to {4}", "MiB above its maxmemory: raise that first"),
-        ("rebalance --weight {0}", "has to be NODE=WEIGHT"),
-        ("rebalance --weight {0}=0 --weight {1}=0 --weight {4}=0", "not every --weight can be 0"),
+        ("move-slots 0-8000 --to {4}", "would exceed its maxmemory by"),
+        ("rebalance --weight {0}", "expected NODE=WEIGHT"),
+        (
+            "rebalance --weight {0}=0 --weight {1}=0 --weight {4}=0",
+            "at least one --weight must be greater than 0",
+        ),
         ("rebalance --by load", "the cluster is idle"),
     ],
 )
-def test_wrong_input_is_one_line_and_nothing_changes(small: CommandLine, words: str, part: str) -> None:
+def test_invalid_input_gives_a_one_line_error_and_changes_nothing(
+    small: CommandLine, words: str, part: str
+) -> None:
     before, ports = small.config, [plan.name for plan in small.config.nodes]
     slots = {name: node["slots"] for name, node in nodes_of(small).items()}
     with socket.create_server(("127.0.0.1", 0)) as other:
@@ -211,7 +215,7 @@ def test_wrong_input_is_one_line_and_nothing_changes(small: CommandLine, words: 
     assert {name: node["slots"] for name, node in nodes_of(small).items()} == slots
 
 
-def test_the_last_primary_stays(up: Up, command_line: CommandLine) -> None:
+def test_last_primary_cannot_be_removed(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     refused = command_line.run("remove-node", str(port))
     assert (refused.returncode, "is the last primary" in refused.stderr) == (2, True)

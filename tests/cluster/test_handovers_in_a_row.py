@@ -29,7 +29,7 @@ def count_up(client: Cluster[bytes], is_over: threading.Event) -> int:
 
 def take_over(node: redis.Redis) -> None:
     refusal = ""
-    for _ in in_time("a replica that can take over"):
+    for _ in in_time("the switchover"):
         try:
             node.execute_command("CLUSTER", "FAILOVER")
         except redis.ResponseError as exc:
@@ -39,7 +39,7 @@ def take_over(node: redis.Redis) -> None:
         assert refusal.startswith(NOT_YET)
 
 
-def test_none_waits_in_vain_for_a_replica_to_catch_up():
+def test_back_to_back_switchovers_do_not_time_out_or_lose_writes():
     with LocalCluster(nodes=3, replicas=2) as cluster, contextlib.ExitStack() as stack:
         nodes = [
             stack.enter_context(redis.Redis(*address, socket_timeout=30)) for address in cluster.addresses

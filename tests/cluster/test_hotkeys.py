@@ -9,7 +9,9 @@ from support.command_line import CommandLine
 from pycluster.client import Cluster
 
 
-def test_the_hottest_and_the_biggest_key_are_named(up: Callable[..., int], command_line: CommandLine) -> None:
+def test_hotkeys_lists_the_hottest_and_the_biggest_key(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
     port = up(nodes=4, replicas=1)
     with Cluster("127.0.0.1", port) as cluster:
         cluster.mset({f"cold:{number}": number for number in range(500)})

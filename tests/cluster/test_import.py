@@ -86,7 +86,7 @@ class WriteWhileFollowed(PlainProgress):
         self._end_wanted = end_wanted
 
     def report(self, text: str) -> None:
-        if "follows the source" in text:
+        if "replicating from the source" in text:
             self._write()
             self._end_wanted.set()
 
@@ -99,7 +99,7 @@ def target(cluster: LocalCluster) -> Iterator[Any]:
 
 
 @pytest.mark.parametrize("binary", SERVERS)
-def test_a_server_that_is_written_to_is_copied_whole(
+def test_import_under_write_load_copies_all_data(
     binary: Callable[[], str], tmp_path: Path, cluster: LocalCluster, target: Any
 ) -> None:
     with server(binary(), tmp_path) as source:
@@ -119,7 +119,7 @@ def test_a_server_that_is_written_to_is_copied_whole(
         assert not writer.is_alive()
 
 
-def test_a_server_with_tls_is_copied(tmp_path: Path, cluster: LocalCluster, target: Any) -> None:
+def test_import_from_a_tls_server(tmp_path: Path, cluster: LocalCluster, target: Any) -> None:
     settings = Authority.make(tmp_path / "authority").certify("host")
     port = str(free_port())
     tls = [word for name, path in settings.items() for word in (f"--{name}", path)]
@@ -134,7 +134,7 @@ def test_a_server_with_tls_is_copied(tmp_path: Path, cluster: LocalCluster, targ
         assert target.get("key") == b"value"
 
 
-def test_the_cluster_of_a_directory_lets_its_import_in(tmp_path: Path) -> None:
+def test_import_with_dir_authenticates_as_the_internal_user(tmp_path: Path) -> None:
     """Without `--to`, the import authenticates as the cluster's internal user, regardless of its ACLs."""
     settings = {"requirepass": "theirs", **Authority.make(tmp_path / "authority").certify("host")}
     with (
@@ -150,10 +150,10 @@ def test_the_cluster_of_a_directory_lets_its_import_in(tmp_path: Path) -> None:
             assert target.get("key") == b"value"
 
 
-def test_a_cluster_of_one_is_copied(tmp_path: Path, cluster: LocalCluster, target: Any) -> None:
+def test_import_from_a_single_node_cluster(tmp_path: Path, cluster: LocalCluster, target: Any) -> None:
     with server(str(oracle_binary()), tmp_path, "--cluster-enabled", "yes") as source:
         source.execute_command("CLUSTER", "ADDSLOTSRANGE", 0, 16_383)
-        wait_until(lambda: _cluster_is_ok(source), "a cluster")
+        wait_until(lambda: _cluster_is_ok(source), "the source cluster's startup")
         for number in range(300):
             source.set(f"key:{number}", number)
         port = source.connection_pool.connection_kwargs["port"]
@@ -164,13 +164,13 @@ def test_a_cluster_of_one_is_copied(tmp_path: Path, cluster: LocalCluster, targe
         assert source.set("key:0", "again")
 
 
-async def test_keys_of_a_slot_that_the_source_empties_go(
+async def test_flushslot_on_the_source_deletes_the_imported_keys(
     tmp_path: Path, cluster: LocalCluster, target: Any
 ) -> None:
     """Valkey replicates `CLUSTER FLUSHSLOT` verbatim, without listing the deleted keys."""
     with server(str(oracle_binary()), tmp_path, "--cluster-enabled", "yes") as source:
         source.execute_command("CLUSTER", "ADDSLOTSRANGE", 0, 16_383)
-        wait_until(lambda: _cluster_is_ok(source), "a cluster")
+        wait_until(lambda: _cluster_is_ok(source), "the source cluster's startup")
         for number in range(100):
             source.set(f"{{tag}}{number}", number)
         source.set("other", 1)
@@ -185,9 +185,7 @@ async def test_keys_of_a_slot_that_the_source_empties_go(
         assert_equal(source, target)
 
 
-def test_a_cluster_of_several_primaries_is_copied_from_all_of_them(
-    cluster: LocalCluster, target: Any
-) -> None:
+def test_import_from_a_cluster_copies_all_primaries(cluster: LocalCluster, target: Any) -> None:
     with LocalCluster(nodes=2, replicas=0) as origin, redis.RedisCluster(*origin.address) as source:
         for number in range(300):
             source.set(f"key:{number}", number, px=3_600_000 if number % 2 else None)
@@ -198,7 +196,7 @@ def test_a_cluster_of_several_primaries_is_copied_from_all_of_them(
         assert_equal(source, target)
 
 
-def test_who_follows_ends_when_told_to(tmp_path: Path, cluster: LocalCluster, target: Any) -> None:
+def test_import_follow_cuts_over_on_sigint(tmp_path: Path, cluster: LocalCluster, target: Any) -> None:
     with server(str(oracle_binary()), tmp_path, password="secret") as source:
         source.set("before", 1)
         port = source.connection_pool.connection_kwargs["port"]
@@ -206,9 +204,9 @@ def test_who_follows_ends_when_told_to(tmp_path: Path, cluster: LocalCluster, ta
         words = [f"redis://:secret@127.0.0.1:{port}", "--to", f"{host}:{target_port}", "--follow"]
         with running([*pycluster(), "import", *words], stdout=subprocess.PIPE) as process:
             assert process.stdout is not None
-            assert any("follows the source" in line for line in process.stdout)
+            assert any("replicating from the source" in line for line in process.stdout)
             source.set("after", 2)
-            for _ in in_time("the arrival of a write"):
+            for _ in in_time("replication of a write"):
                 if target.get("after") == b"2":
                     break
             process.send_signal(signal.SIGINT)
@@ -217,14 +215,14 @@ def test_who_follows_ends_when_told_to(tmp_path: Path, cluster: LocalCluster, ta
         assert "both sides are equal: 2 keys" in said
 
 
-def test_a_transaction_arrives_as_a_whole(tmp_path: Path, cluster: LocalCluster, target: Any) -> None:
+def test_imported_transactions_are_atomic(tmp_path: Path, cluster: LocalCluster, target: Any) -> None:
     host, port = cluster.address
     with server(str(oracle_binary()), tmp_path) as source:
         url = f"redis://127.0.0.1:{source.connection_pool.connection_kwargs['port']}"
         words = [url, "--to", f"{host}:{port}", "--follow"]
         with running([*pycluster(), "import", *words], stdout=subprocess.PIPE) as process:
             assert process.stdout is not None
-            assert any("follows the source" in line for line in process.stdout)
+            assert any("replicating from the source" in line for line in process.stdout)
             for number in range(300):
                 with source.pipeline(transaction=True) as pipe:
                     for name in range(5):
@@ -238,8 +236,8 @@ def test_a_transaction_arrives_as_a_whole(tmp_path: Path, cluster: LocalCluster,
         assert_equal(source, target)
 
 
-@pytest.mark.parametrize(("backlog", "resyncs"), [("10mb", 0), ("16kb", 1)], ids=["what was missed", "all"])
-def test_an_import_goes_on_after_its_links_were_cut(
+@pytest.mark.parametrize(("backlog", "resyncs"), [("10mb", 0), ("16kb", 1)], ids=["partial resync", "all"])
+def test_import_resumes_after_a_disconnect(
     tmp_path: Path, cluster: LocalCluster, target: Any, backlog: str, resyncs: int
 ) -> None:
     """The source does a partial resync, or a full one if its backlog was overrun."""
@@ -250,14 +248,14 @@ def test_an_import_goes_on_after_its_links_were_cut(
         words = [f"redis://127.0.0.1:{proxy.port}", "--to", f"{host}:{port}", "--follow"]
         with running([*pycluster(), "import", *words], stdout=subprocess.PIPE) as process:
             assert process.stdout is not None
-            assert any("follows the source" in line for line in process.stdout)
+            assert any("replicating from the source" in line for line in process.stdout)
             proxy.target = 0
             proxy.cut()
             source.delete("large", *(f"string:{number}" for number in range(100)))
             for number in range(100):
                 source.set(f"new:{number}", "x" * 1_000)
             proxy.target = source.connection_pool.connection_kwargs["port"]
-            wait_until(lambda: target.get("new:99") is not None, "the import's going on")
+            wait_until(lambda: target.get("new:99") is not None, "the import's resync")
             process.send_signal(signal.SIGINT)
             said, _ = process.communicate(timeout=COMMAND_TIMEOUT_S)
         assert process.returncode == 0, said
@@ -265,13 +263,13 @@ def test_an_import_goes_on_after_its_links_were_cut(
         assert_equal(source, target)
 
 
-def test_what_a_cluster_cannot_take_is_reported_before_anything_is_copied(
+def test_import_rejects_nonempty_target_and_extra_databases_before_copying(
     tmp_path: Path, cluster: LocalCluster, target: Any
 ) -> None:
     with server(str(oracle_binary()), tmp_path) as source:
         url = f"redis://127.0.0.1:{source.connection_pool.connection_kwargs['port']}"
         target.set("mine", 1)
-        _assert_refused(run_import(url, cluster), "has data already (keys: 1)")
+        _assert_refused(run_import(url, cluster), "already has data (keys: 1)")
         assert run_import(url, cluster, "--replace").returncode == 0
         assert target.get("mine") == b"1"
         source.execute_command("SELECT", 3)
@@ -279,7 +277,7 @@ def test_what_a_cluster_cannot_take_is_reported_before_anything_is_copied(
         _assert_refused(run_import(url, cluster, "--replace"), "database 3")
 
 
-def test_who_cannot_be_copied_from_is_reported_in_one_line(
+def test_connection_and_auth_failures_give_a_one_line_error(
     tmp_path: Path, cluster: LocalCluster, target: Any
 ) -> None:
     unreachable = run_import("redis://127.0.0.1:1", cluster)
@@ -288,10 +286,10 @@ def test_who_cannot_be_copied_from_is_reported_in_one_line(
         port = source.connection_pool.connection_kwargs["port"]
         wrong = run_import(f"redis://:wrong@127.0.0.1:{port}", cluster)
         _assert_refused(wrong, "the source refuses the login: wrong user name or password")
-        _assert_refused(run_import(f"redis://127.0.0.1:{port}", cluster), "it asks for a password")
+        _assert_refused(run_import(f"redis://127.0.0.1:{port}", cluster), "a password is required")
 
 
-def test_a_cluster_that_evicts_what_it_is_given_ends_the_import(tmp_path: Path) -> None:
+def test_import_fails_if_the_target_evicts_keys(tmp_path: Path) -> None:
     settings = {"maxmemory": "8mb", "maxmemory-policy": "allkeys-lru"}
     with (
         server(str(oracle_binary()), tmp_path) as source,
@@ -302,12 +300,12 @@ def test_a_cluster_that_evicts_what_it_is_given_ends_the_import(tmp_path: Path) 
             pipeline.set(f"key:{number}", "x" * 1_000)
         pipeline.execute()
         url = f"redis://127.0.0.1:{source.connection_pool.connection_kwargs['port']}"
-        _assert_refused(run_import(url, small), "the cluster is full")
+        _assert_refused(run_import(url, small), "the cluster is out of memory")
         # The source still accepts writes.
         assert source.set("key:0", "again")
 
 
-async def test_commands_that_were_renamed_or_that_the_cluster_lacks_are_followed(
+async def test_import_handles_renamed_and_unsupported_commands(
     tmp_path: Path, cluster: LocalCluster, target: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     lacks = {b"rpush", b"incrby", b"zunionstore", b"sort"}
@@ -339,7 +337,7 @@ async def test_commands_that_were_renamed_or_that_the_cluster_lacks_are_followed
         assert_equal(source, target)
 
 
-async def test_what_others_do_to_the_cluster_is_mended_or_reported(
+async def test_import_repairs_or_reports_concurrent_writes_to_the_target(
     tmp_path: Path, cluster: LocalCluster, target: Any
 ) -> None:
     def meddle() -> None:
@@ -355,7 +353,7 @@ async def test_what_others_do_to_the_cluster_is_mended_or_reported(
         assert_equal(source, target)
         target.flushall()
         strange = pytest.RaisesExc(
-            VerificationError, match="b'mine' is in the cluster, but not at the source"
+            VerificationError, match="b'mine' exists in the cluster but not on the source"
         )
         with pytest.RaisesGroup(strange, flatten_subgroups=True):
             await import_here(source, cluster, lambda: target.set("mine", 1), plan=plan)
@@ -367,7 +365,7 @@ def _assert_refused(ended: subprocess.CompletedProcess[str], part: str) -> None:
     assert len(ended.stderr.splitlines()) == 1, ended.stderr
 
 
-def test_a_source_that_is_no_server_is_reported(command_line: CommandLine) -> None:
+def test_invalid_source_url_is_a_usage_error(command_line: CommandLine) -> None:
     done = run_command(["import", "nonsense://x"], timeout_s=COMMAND_TIMEOUT_S)
     assert done.returncode == 2
     assert "redis://" in done.stderr

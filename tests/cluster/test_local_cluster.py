@@ -22,7 +22,7 @@ from pycluster.supervisor.provisioning.up_options import UpOptions
 pytest_plugins = ["pytester"]
 
 
-def test_a_block_has_a_cluster_and_leaves_nothing() -> None:
+def test_context_manager_starts_a_cluster_and_cleans_up() -> None:
     with LocalCluster(nodes=2, replicas=1, maxmemory="20mb", settings={"hz": "20"}) as cluster:
         directory = cluster.directory
         assert len(cluster.addresses) == 2
@@ -38,7 +38,7 @@ def test_a_block_has_a_cluster_and_leaves_nothing() -> None:
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-def test_an_async_block_has_a_cluster(backend: str, tmp_path: Path) -> None:
+def test_async_context_manager_starts_a_cluster(backend: str, tmp_path: Path) -> None:
     async def use() -> str:
         async with LocalCluster(nodes=1, replicas=0, directory=tmp_path / "data") as cluster:
             return cluster.status().state
@@ -47,7 +47,7 @@ def test_an_async_block_has_a_cluster(backend: str, tmp_path: Path) -> None:
     assert (tmp_path / "data" / "cluster.json").exists()
 
 
-def test_a_cluster_that_was_there_keeps_its_save_points(tmp_path: Path) -> None:
+def test_existing_cluster_keeps_its_save_points(tmp_path: Path) -> None:
     port, directory = free_port_range(1), ClusterDirectory(tmp_path / "data")
     directory.make()
     directory.create(UpOptions(nodes=1, replicas=0, port=port, settings={"save": "900 1"}).new_config())
@@ -58,12 +58,12 @@ def test_a_cluster_that_was_there_keeps_its_save_points(tmp_path: Path) -> None:
         assert client.config_get("save") == {"save": "900 1"}
 
 
-def test_an_impossible_cluster_is_refused_with_the_command_lines_words() -> None:
+def test_invalid_topology_raises_the_same_error_as_the_cli() -> None:
     with pytest.raises(InputError, match="5 nodes cannot be divided"):
         LocalCluster(nodes=5, replicas=1).start()
 
 
-def test_before_the_start_there_is_nothing_to_ask() -> None:
+def test_accessors_raise_before_start() -> None:
     cluster = LocalCluster()
     for ask in (
         lambda: cluster.addresses,
@@ -76,7 +76,7 @@ def test_before_the_start_there_is_nothing_to_ask() -> None:
     cluster.stop()
 
 
-def test_the_cluster_ends_when_its_user_is_killed(tmp_path: Path) -> None:
+def test_cluster_stops_when_its_parent_process_is_killed(tmp_path: Path) -> None:
     code = (
         "import sys; from pycluster.supervisor import LocalCluster\n"
         "cluster = LocalCluster(nodes=2, replicas=0, directory=sys.argv[1]).start()\n"

@@ -29,7 +29,7 @@ def nodes(tmp_path: Path) -> Iterator[list[tuple[Any, int, int]]]:
         ]
 
 
-def test_nodes_that_meet_are_one_cluster(nodes: list[tuple[Any, int, int]]) -> None:
+def test_cluster_meet_joins_two_nodes_and_is_idempotent(nodes: list[tuple[Any, int, int]]) -> None:
     (first, port, bus_port), (second, _, _) = nodes
     assert first.execute_command("CLUSTER INFO")["cluster_slots_assigned"] == "0"
     assert second.execute_command("CLUSTER", "MEET", "127.0.0.1", port, bus_port) == "OK"
@@ -39,13 +39,13 @@ def test_nodes_that_meet_are_one_cluster(nodes: list[tuple[Any, int, int]]) -> N
     assert second.execute_command("CLUSTER", "MEET", "127.0.0.1", port, bus_port) == "OK"
 
 
-def test_what_cannot_be_met_is_named(nodes: list[tuple[Any, int, int]]) -> None:
+def test_cluster_meet_reports_invalid_and_unreachable_addresses(nodes: list[tuple[Any, int, int]]) -> None:
     (first, port, _), _ = nodes
     for arguments, complaint in (
         (("127.0.0.1", "x"), "Invalid base port specified: x"),
         (("127.0.0.1", port, "x"), "Invalid bus port specified: x"),
         (("127.0.0.1", "0"), "Invalid node address specified: 127.0.0.1:0"),
-        (("127.0.0.1", port, 1), "no bus of a cluster answers at 127.0.0.1:1"),
+        (("127.0.0.1", port, 1), "cannot reach a cluster bus at 127.0.0.1:1"),
     ):
         with pytest.raises(redis.ResponseError, match=complaint):
             first.execute_command("CLUSTER", "MEET", *arguments)
@@ -56,7 +56,7 @@ def secrets_in(directory: Path, port: int) -> dict[str, str]:
     return {name: config[name] for name in ("secret", "bus_secret")}
 
 
-def test_no_password_tells_by_what_a_cluster_lets_its_own_processes_in(tmp_path: Path) -> None:
+def test_internal_secret_cannot_be_derived_from_the_password(tmp_path: Path) -> None:
     port = free_port_range(2)
     with lone_node(tmp_path, port, bus_port=port + 1) as node:
         for password in ("", PASSWORD):
@@ -68,7 +68,7 @@ def test_no_password_tells_by_what_a_cluster_lets_its_own_processes_in(tmp_path:
         assert opens(port, secrets_in(tmp_path, port)["secret"])
 
 
-def test_nodes_with_one_password_meet_and_others_do_not(tmp_path: Path) -> None:
+def test_cluster_meet_requires_the_same_password(tmp_path: Path) -> None:
     port = free_port_range(6)
     with ExitStack() as stack:
         first, second, other = (
@@ -79,16 +79,18 @@ def test_nodes_with_one_password_meet_and_others_do_not(tmp_path: Path) -> None:
         ours = [words for words in shown if str(tmp_path) in words]
         assert len(ours) >= 3
         assert not any(PASSWORD in words for words in ours)
-        with pytest.raises(redis.ResponseError, match="nodes there have another password"):
+        with pytest.raises(redis.ResponseError, match="different password"):
             other.execute_command("CLUSTER", "MEET", "127.0.0.1", port, port + 3)
         assert second.execute_command("CLUSTER", "MEET", "127.0.0.1", port, port + 3) == "OK"
         assert secrets_in(tmp_path, port) == secrets_in(tmp_path, port + 1)
-        wait_until(lambda: len(second.execute_command("CLUSTER NODES")) == 2, "its view")
+        wait_until(lambda: len(second.execute_command("CLUSTER NODES")) == 2, "the second node's view update")
         second.execute_command("CLUSTER", "REPLICATE", first.execute_command("CLUSTER", "MYID"))
-        wait_until(lambda: second.info("replication").get("master_link_status") == "up", "a replica")
+        wait_until(
+            lambda: second.info("replication").get("master_link_status") == "up", "the replication link"
+        )
 
 
-def test_a_cluster_whose_secrets_anybody_could_make_gets_others(tmp_path: Path) -> None:
+def test_guessable_secrets_are_rotated_at_startup(tmp_path: Path) -> None:
     port = free_port_range(4)
 
     def both(stack: ExitStack) -> list[Any]:
@@ -108,6 +110,11 @@ def test_a_cluster_whose_secrets_anybody_could_make_gets_others(tmp_path: Path) 
         file.write_text(json.dumps(config))
     with ExitStack() as stack:
         both(stack)
-        wait_until(lambda: not any(opens(port + at, weak["secret"]) for at in range(2)), "other secrets")
-        wait_until(lambda: secrets_in(tmp_path, port) == secrets_in(tmp_path, port + 1), "the same secrets")
+        wait_until(
+            lambda: not any(opens(port + at, weak["secret"]) for at in range(2)), "the secret rotation"
+        )
+        wait_until(
+            lambda: secrets_in(tmp_path, port) == secrets_in(tmp_path, port + 1),
+            "agreement on the new secrets",
+        )
         assert opens(port, secrets_in(tmp_path, port + 1)["secret"])

@@ -23,7 +23,7 @@ def client_of(port: int) -> pymemcache.Client:
     return pymemcache.Client(("127.0.0.1", port), timeout=30)
 
 
-def test_a_cluster_that_is_up_gets_a_cache_for_memcacheds_clients_and_loses_it(
+def test_memcached_port_can_be_added_to_and_removed_from_a_running_cluster(
     up: Callable[..., int], command_line: CommandLine, tmp_path: Path
 ) -> None:
     first = up(nodes=2, replicas=1)
@@ -38,7 +38,7 @@ def test_a_cluster_that_is_up_gets_a_cache_for_memcacheds_clients_and_loses_it(
     client = client_of(port)
     assert client.set("kept", b"1", expire=1_000, noreply=False)
     again = command_line.run("up", "--memcached-port", str(port))
-    assert (again.returncode, "is up already" in again.stderr) == (0, True)
+    assert (again.returncode, "is already running" in again.stderr) == (0, True)
     nodes = [node for node in command_line.status()["nodes"] if node["plain_port"] == port]
     assert {(node["maxmemory_bytes"], node["maxmemory_policy"]) for node in nodes} == {
         (100 << 20, "allkeys-s3fifo")
@@ -71,7 +71,7 @@ def test_a_cluster_that_is_up_gets_a_cache_for_memcacheds_clients_and_loses_it(
     assert (refused.returncode, f"--memcached-port {port}` adds it" in refused.stderr) == (2, True)
 
 
-def test_changes_at_the_same_moment_wait_for_each_other(
+def test_concurrent_configuration_changes_are_serialized(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
     up(nodes=1)
@@ -94,7 +94,9 @@ def test_changes_at_the_same_moment_wait_for_each_other(
         client_of(other).get("kept")
 
 
-def test_a_port_leads_to_a_plain_ports_database(up: Callable[..., int], command_line: CommandLine) -> None:
+def test_memcached_port_can_share_a_database_of_a_plain_port(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
     up(nodes=2, replicas=1)
     plain_port, port = (free_port_range(1) for _ in range(2))
     command_line.succeed("up", "--plain-port", str(plain_port), "--memcached-port", f"{port}={plain_port}/1")
@@ -113,8 +115,8 @@ def test_a_port_leads_to_a_plain_ports_database(up: Callable[..., int], command_
         changes, _, limits = moved.stderr.partition("memory    ")
         assert f"ports {plain_port} and {port}: unlimited, noeviction\n" in limits
         assert changes == (
-            f"memcached 127.0.0.1:{port} (database 2 of port {plain_port}) is served now\n"
-            f"{pluralize(copies, 'node')} restarted for this: clients have to connect again\n"
+            f"now serving memcached 127.0.0.1:{port} (database 2 of port {plain_port})\nrestarted "
+            f"{pluralize(copies, 'node')} to apply this change; clients must reconnect\n"
         )
         assert client_of(port).get("elsewhere") == b"c"
         command_line.succeed("up", "--memcached-port", "0")
@@ -123,7 +125,7 @@ def test_a_port_leads_to_a_plain_ports_database(up: Callable[..., int], command_
         client_of(port).get("elsewhere")
 
 
-def test_a_flush_that_was_promised_happens_though_the_primary_dies() -> None:
+def test_delayed_flush_all_survives_a_failover() -> None:
     with MemcachedCluster() as cluster:
         cluster.wait_for_replica().close()
         client = client_of(cluster.port)
@@ -133,7 +135,7 @@ def test_a_flush_that_was_promised_happens_though_the_primary_dies() -> None:
         wait_until(lambda: client_of(cluster.port).get("old") is None, "the flush")
 
 
-def test_a_port_in_use_is_named_and_nothing_is_made(command_line: CommandLine) -> None:
+def test_memcached_port_in_use_is_reported_and_nothing_is_created(command_line: CommandLine) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
         refused = command_line.run("up", "--port", str(free_port_range(6)), "--memcached-port", str(port))

@@ -20,7 +20,7 @@ def limit(port: int) -> tuple[int, str]:
         return info["maxmemory"] // MIB, info["maxmemory_policy"]
 
 
-def test_each_plain_port_has_memory_and_policy_of_its_own_and_the_others_share_the_rest(
+def test_plain_ports_have_own_limit_and_policy_and_other_nodes_share_the_rest(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
     port, jobs, cache = up(nodes=2), free_port(), free_port()
@@ -43,11 +43,11 @@ def test_each_plain_port_has_memory_and_policy_of_its_own_and_the_others_share_t
     ]
     refused = command_line.run("up", "--plain-port", f"{cache},maxmemory=170mb")
     assert (refused.returncode, refused.stderr.count("\n")) == (2, 1)
-    assert "--cache 180mb is too little: 3.3 MiB for each node here" in refused.stderr
+    assert "--cache 180mb is too small: it leaves 3.3 MiB per node" in refused.stderr
     told = command_line.run("config", "set", "maxmemory", "50mb")
     assert told.stderr.splitlines() == [
         f"port {cache} keeps maxmemory 60mb",
-        "maxmemory counts more than --cache 180mb, until `config unset maxmemory`",
+        "maxmemory overrides --cache 180mb until you run `config unset maxmemory`",
     ]
     assert limit(port)[0] == 50
     command_line.succeed("config", "unset", "maxmemory")
@@ -66,5 +66,5 @@ def test_each_plain_port_has_memory_and_policy_of_its_own_and_the_others_share_t
     assert "% of 20 MiB  allkeys-s3fifo" in command_line.run("status").stdout
     # Leaving cache mode must not make the job queue's port evict.
     told = command_line.run("up", "--maxmemory", "30mb", "--maxmemory-policy", "allkeys-lru")
-    assert f"port {jobs} keeps noeviction, as a setting of its own" in told.stderr
+    assert f"port {jobs} keeps noeviction as a per-port override" in told.stderr
     assert [limit(each) for each in (port, jobs)] == [(30, "allkeys-lru"), (30, "noeviction")]

@@ -43,7 +43,7 @@ def line(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     port = free_port_range(3)
     words = ("--port", str(port), "--metrics-port", str(port + 2), "--appendonly", "yes")
     line.succeed("up", "--detach", "--nodes", "2", *words)
-    wait_until(lambda: is_served(port + 2), "the metrics")
+    wait_until(lambda: is_served(port + 2), "the metrics server's startup")
     yield line
     line.run("down")
 
@@ -63,12 +63,12 @@ def samples(text: str) -> dict[str, dict[tuple[tuple[str, str], ...], float]]:
         for each in family.samples:
             labels = tuple(sorted(each.labels.items()))
             series = found.setdefault(each.name, {})
-            assert labels not in series, f"{each.name} {labels} is there twice"
+            assert labels not in series, f"{each.name} {labels} is duplicated"
             series[labels] = each.value
     return found
 
 
-def test_each_series_of_redis_exporter_is_there(line: CommandLine) -> None:
+def test_redis_exporter_series_are_exported(line: CommandLine) -> None:
     with redis.Redis(port=line.config.port) as client:
         client.set("key", 1, ex=100)
         with pytest.raises(redis.ResponseError):
@@ -96,7 +96,7 @@ def series_of(line: str) -> tuple[str, frozenset[str]]:
     return name.split()[0], frozenset(re.findall(r'(?:^|,)(\w+)="', rest))
 
 
-def test_the_cluster_itself_is_shown(line: CommandLine) -> None:
+def test_cluster_level_metrics_are_exported(line: CommandLine) -> None:
     found = samples(get(line)[1])
     primary, replica = (f"127.0.0.1:{plan.port}" for plan in line.config.nodes)
     assert found["redis_up"] == {(("instance", primary),): 1, (("instance", replica),): 1}
@@ -107,7 +107,7 @@ def test_the_cluster_itself_is_shown(line: CommandLine) -> None:
     assert list(found["pycluster_host_up"].values()) == list(found["pycluster_has_quorum"].values()) == [1]
 
 
-def test_promtool_reads_it(line: CommandLine) -> None:
+def test_promtool_accepts_the_output(line: CommandLine) -> None:
     promtool = shutil.which("promtool")
     if promtool is None:
         pytest.skip("promtool is missing (Debian: apt install prometheus)")
@@ -117,7 +117,7 @@ def test_promtool_reads_it(line: CommandLine) -> None:
     assert "error while linting" not in done.stderr
 
 
-def test_who_may_not_run_info_may_not_read_it(line: CommandLine) -> None:
+def test_metrics_require_permission_to_run_info(line: CommandLine) -> None:
     clients = [redis.Redis(port=plan.port) for plan in line.config.nodes]
     for client in clients:
         client.execute_command("ACL", "SETUSER", "prometheus", "on", ">secret", "+info")
@@ -134,7 +134,7 @@ def test_who_may_not_run_info_may_not_read_it(line: CommandLine) -> None:
             client.close()
 
 
-def test_everybody_may_ask_whether_the_host_is_ready(line: CommandLine) -> None:
+def test_ready_endpoint_needs_no_authentication(line: CommandLine) -> None:
     with redis.Redis(port=line.config.port) as client:
         client.config_set("requirepass", "secret")
         try:
@@ -143,12 +143,12 @@ def test_everybody_may_ask_whether_the_host_is_ready(line: CommandLine) -> None:
             client.config_set("requirepass", "")
 
 
-def test_an_error_of_any_name_is_counted(line: CommandLine) -> None:
+def test_error_names_with_line_separators_are_escaped(line: CommandLine) -> None:
     name = "a\x0c\u2028b"
     with redis.Redis(port=line.config.port) as client, pytest.raises(redis.ResponseError):
         client.eval("return redis.error_reply(ARGV[1])", 0, f"{name} x")
     # INFO escapes both line separators, and the exposition format escapes the backslashes.
-    wait_until(lambda: r'err="a\\x0c\\u2028b"} 1' in get(line)[1], "the error's sample")
+    wait_until(lambda: r'err="a\\x0c\\u2028b"} 1' in get(line)[1], "the error's metric")
     assert get(line, "/ready") == (200, "ready\n")
 
 
@@ -166,10 +166,10 @@ def test_killed_metrics_process_is_restarted(line: CommandLine) -> None:
         except OSError:
             return False
 
-    wait_until(is_replaced, "another process serves")
+    wait_until(is_replaced, "the metrics server's restart")
 
 
-def test_readers_that_never_read_or_send_nonsense_hold_up_nobody(line: CommandLine) -> None:
+def test_stalled_and_malformed_requests_do_not_block_other_clients(line: CommandLine) -> None:
     address = ("127.0.0.1", line.config.metrics_port)
     silent = [socket.create_connection(address) for _ in range(40)]
     for each in silent:
@@ -183,35 +183,40 @@ def test_readers_that_never_read_or_send_nonsense_hold_up_nobody(line: CommandLi
         each.close()
 
 
-def test_a_node_that_hangs_is_not_up(line: CommandLine) -> None:
+def test_hung_node_is_reported_as_down(line: CommandLine) -> None:
     replica = line.config.nodes[1]
     node = adoption.running_node(line.directory, replica)
     assert node is not None
     is_up = (("instance", f"127.0.0.1:{replica.port}"),)
     node.identity.send_signal(signal.SIGSTOP)
-    wait_until(lambda: samples(get(line)[1])["redis_up"][is_up] == 0, "it is not up")
+    wait_until(lambda: samples(get(line)[1])["redis_up"][is_up] == 0, "redis_up dropping to 0")
     # The node may already have been replaced.
     node.identity.send_signal(signal.SIGCONT)
 
 
-def test_it_ends_when_its_port_is_taken_back(line: CommandLine) -> None:
+def test_metrics_server_can_be_disabled_and_reenabled(line: CommandLine) -> None:
     port = line.config.metrics_port
     line.succeed("up", "--metrics-port", "0")
-    wait_until(lambda: adoption.lock_holder(line.directory.metrics_pid_file) is None, "it has ended")
+    wait_until(
+        lambda: adoption.lock_holder(line.directory.metrics_pid_file) is None, "the metrics server's exit"
+    )
     taken = line.run("up", "--metrics-port", str(line.config.port))
-    assert (taken.returncode, "--metrics-port has to be another" in taken.stderr) == (2, True)
+    assert (taken.returncode, "choose another --metrics-port" in taken.stderr) == (2, True)
     line.succeed("up", "--metrics-port", str(port))
-    wait_until(lambda: adoption.lock_holder(line.directory.metrics_pid_file) is not None, "it is there again")
+    wait_until(
+        lambda: adoption.lock_holder(line.directory.metrics_pid_file) is not None,
+        "the metrics server's restart",
+    )
 
 
-def test_it_takes_tls_as_the_nodes_do(command_line: CommandLine, tmp_path: Path) -> None:
+def test_metrics_server_uses_the_nodes_tls_settings(command_line: CommandLine, tmp_path: Path) -> None:
     authority = Authority.make(tmp_path / "ca")
     settings, mine = authority.certify("server"), authority.certify("client")
     port = free_port_range(2)
     words = [word for name, value in settings.items() for word in (f"--{name}", value)]
     ports = ("--port", str(port), "--metrics-port", str(port + 1))
     command_line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", *ports, *words)
-    wait_until(lambda: is_served(port + 1), "the metrics")
+    wait_until(lambda: is_served(port + 1), "the metrics server's startup")
     context = ssl.create_default_context(cafile=str(authority.certificate))
     with pytest.raises((ssl.SSLError, ConnectionError)):
         get_securely(port + 1, context)

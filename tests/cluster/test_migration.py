@@ -137,7 +137,7 @@ def keys_at(cluster: LocalCluster, port: int) -> int:
         return int(connection.dbsize())
 
 
-def test_slots_move_there_and_back_without_an_error_or_a_lost_write(
+def test_slots_migrate_back_and_forth_without_errors_or_lost_writes(
     cluster: LocalCluster, client: Cluster[str]
 ) -> None:
     fill(client)
@@ -157,7 +157,7 @@ def test_slots_move_there_and_back_without_an_error_or_a_lost_write(
         counts = stop()
     assert contents(client) == expected
     assert {name: int(client.get(name) or 0) for name in counts} == counts
-    wait_until(lambda: are_copies_equal(cluster), "replicas having what their primaries have")
+    wait_until(lambda: are_copies_equal(cluster), "replica convergence")
     assert keys_at(cluster, first) + keys_at(cluster, second) == KEYS + 1_000 + len(counts)
 
 
@@ -200,9 +200,7 @@ LONG_STREAM = (
 """This stream is migrated in several chunks, as are its pending entries that were deleted."""
 
 
-def test_a_key_of_each_type_is_the_same_after_it_has_moved(
-    cluster: LocalCluster, client: Cluster[str]
-) -> None:
+def test_migration_preserves_keys_of_every_type(cluster: LocalCluster, client: Cluster[str]) -> None:
     first, second = ports(cluster)
     for port in (first, second):
         for words in ("maxmemory-policy allkeys-lfu", "lfu-decay-time 0"):
@@ -244,7 +242,7 @@ def test_a_key_of_each_type_is_the_same_after_it_has_moved(
 
 
 @pytest.mark.parametrize("end", ["source", "target"])
-def test_nothing_is_lost_when_one_of_the_two_primaries_is_killed_meanwhile(
+def test_migration_loses_nothing_when_source_or_target_is_killed(
     cluster: LocalCluster, client: Cluster[str], end: str
 ) -> None:
     fill(client)
@@ -264,12 +262,10 @@ def test_nothing_is_lost_when_one_of_the_two_primaries_is_killed_meanwhile(
     owner = next(each for each in client.execute("CLUSTER", "SLOTS") if each[0] <= 100 <= each[1])
     assert owner[2][1] != first
     cluster.wait_serving()
-    wait_until(lambda: are_copies_equal(cluster), "replicas having what their primaries have")
+    wait_until(lambda: are_copies_equal(cluster), "replica convergence")
 
 
-def test_slots_stay_whole_when_whoever_wants_them_to_move_gives_up(
-    cluster: LocalCluster, client: Cluster[str]
-) -> None:
+def test_cancelled_migration_leaves_slots_intact(cluster: LocalCluster, client: Cluster[str]) -> None:
     fill(client)
     expected = contents(client)
     first, second = ports(cluster)
@@ -278,12 +274,12 @@ def test_slots_stay_whole_when_whoever_wants_them_to_move_gives_up(
         transfer.wait_begun()
     assert contents(client) == expected
     # The migration may have completed just before the cancellation, in which case all keys moved.
-    wait_until(lambda: are_copies_equal(cluster), "replicas having what their primaries have")
+    wait_until(lambda: are_copies_equal(cluster), "replica convergence")
     owner = next(each for each in client.execute("CLUSTER", "SLOTS") if each[0] <= 100 <= each[1])
     assert (owner[2][1] == second) == (keys_at(cluster, second) > before)
 
 
-def test_a_target_without_enough_memory_says_so_and_all_stays_as_it_was() -> None:
+def test_migration_to_a_target_without_enough_memory_fails_and_rolls_back() -> None:
     settings = {"maxmemory-policy": "noeviction"}
     with (
         LocalCluster(nodes=2, replicas=0, maxmemory="24mb", settings=settings) as cluster,
@@ -305,14 +301,12 @@ def test_a_target_without_enough_memory_says_so_and_all_stays_as_it_was() -> Non
         # The keys that already arrived are hidden and freed incrementally.
         with redis.Redis(port=second) as target:
             wait_until(
-                lambda: target.info("memory")["used_memory"] < 23 << 20, "the room that these keys took"
+                lambda: target.info("memory")["used_memory"] < 23 << 20, "freeing the partly migrated keys"
             )
         assert client.set("another", "value")
 
 
-def test_after_the_end_of_the_bus_the_next_one_moves_the_slots(
-    cluster: LocalCluster, client: Cluster[str]
-) -> None:
+def test_migration_can_be_retried_after_a_bus_crash(cluster: LocalCluster, client: Cluster[str]) -> None:
     fill(client)
     expected = contents(client)
     first, second = ports(cluster)
@@ -328,6 +322,6 @@ def test_after_the_end_of_the_bus_the_next_one_moves_the_slots(
             again.wait()
         return True
 
-    wait_until(has_moved, "the next bus")
+    wait_until(has_moved, "the migration by the new bus")
     assert contents(client) == expected
-    wait_until(lambda: are_copies_equal(cluster), "replicas having what their primaries have")
+    wait_until(lambda: are_copies_equal(cluster), "replica convergence")

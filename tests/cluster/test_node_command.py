@@ -30,7 +30,7 @@ def _node(*words: str) -> Iterator[tuple[subprocess.Popen[str], redis.Redis]]:
             yield process, client
 
 
-def test_it_serves_with_redis_options_until_sigterm(tmp_path: Path) -> None:
+def test_node_accepts_redis_options_and_exits_on_sigterm(tmp_path: Path) -> None:
     words = [
         "--save",
         "",
@@ -59,7 +59,7 @@ def test_it_serves_with_redis_options_until_sigterm(tmp_path: Path) -> None:
         assert process.wait(timeout=COMMAND_TIMEOUT_S) == 0
 
 
-def test_clients_on_this_host_come_over_a_unix_socket_too(tmp_path: Path) -> None:
+def test_node_listens_on_a_unix_socket(tmp_path: Path) -> None:
     path = tmp_path / "node.sock"
     words = ["--save", "", "--dir", str(tmp_path), "--unixsocket", str(path), "--unixsocketperm", "600"]
     with _node(*words) as (process, client), redis.Redis(unix_socket_path=str(path)) as near:
@@ -76,7 +76,7 @@ def test_clients_on_this_host_come_over_a_unix_socket_too(tmp_path: Path) -> Non
         assert not path.exists()
 
 
-def test_what_a_signal_saves_is_a_setting(tmp_path: Path) -> None:
+def test_shutdown_on_sigterm_setting_controls_saving(tmp_path: Path) -> None:
     words = ["--save", "", "--dir", str(tmp_path), "--shutdown-on-sigterm", "nosave"]
     with _node(*words) as (process, client):
         assert client.set("key", "value")
@@ -92,7 +92,7 @@ def test_what_a_signal_saves_is_a_setting(tmp_path: Path) -> None:
         assert client.get("key") == "value"
 
 
-def test_what_is_logged_can_be_changed_while_it_serves(tmp_path: Path) -> None:
+def test_loglevel_can_be_changed_at_runtime(tmp_path: Path) -> None:
     with _node("--save", "", "--dir", str(tmp_path)) as (process, client):
         assert client.config_set("loglevel", "warning")
         assert client.config_get("loglevel") == {"loglevel": "warning"}
@@ -102,7 +102,7 @@ def test_what_is_logged_can_be_changed_while_it_serves(tmp_path: Path) -> None:
         assert process.stderr.read() == ""
 
 
-def test_logs_go_where_and_in_the_form_that_was_asked_for(tmp_path: Path) -> None:
+def test_logfile_and_log_format_apply_and_survive_log_rotation(tmp_path: Path) -> None:
     log_file, port = tmp_path / "node.log", free_port_range(1)
     home = tmp_path / "home"
     home.mkdir()
@@ -126,7 +126,7 @@ def test_logs_go_where_and_in_the_form_that_was_asked_for(tmp_path: Path) -> Non
     assert after[-2:] == ["stopping on SIGTERM", "stopped"]
 
 
-def test_it_saves_at_the_end_unless_told_otherwise(tmp_path: Path) -> None:
+def test_node_saves_on_shutdown_by_default(tmp_path: Path) -> None:
     words = ["--dir", str(tmp_path)]
     with _node(*words) as (process, client):
         assert client.config_get("save") == {"save": "3600 1 300 100 60 10000"}
@@ -138,7 +138,7 @@ def test_it_saves_at_the_end_unless_told_otherwise(tmp_path: Path) -> None:
         assert client.get("key") == "value"
 
 
-def test_a_closed_terminal_ends_no_node_and_a_lost_directory_holds_none_up(tmp_path: Path) -> None:
+def test_sighup_is_ignored_and_a_deleted_directory_does_not_block_shutdown(tmp_path: Path) -> None:
     directory = tmp_path / "node"
     directory.mkdir()
     with _node("--dir", str(directory), "--save", "60 1") as (process, client):
@@ -149,10 +149,10 @@ def test_a_closed_terminal_ends_no_node_and_a_lost_directory_holds_none_up(tmp_p
         _, log = process.communicate(timeout=COMMAND_TIMEOUT_S)
         assert process.returncode == STATUS_UNSAVED
         assert "saving failed" in log
-        assert "ending without a save" in log
+        assert "exiting without saving" in log
 
 
-def test_a_directory_has_one_owner(tmp_path: Path) -> None:
+def test_only_one_node_may_persist_to_a_directory(tmp_path: Path) -> None:
     always = ["--appendonly", "yes", "--appendfsync", "always"]
     with _node("--dir", str(tmp_path), *always) as (process, client):
         for words in (["--appendonly", "yes"], ["--save", "60 1"]):
@@ -186,14 +186,14 @@ def test_a_directory_has_one_owner(tmp_path: Path) -> None:
         (["stray"], "stray"),
     ],
 )
-def test_wrong_options_are_one_line(tmp_path: Path, words: list[str], part: str) -> None:
+def test_invalid_options_give_a_one_line_error(tmp_path: Path, words: list[str], part: str) -> None:
     done = CommandLine(tmp_path).run("node", *words)
     assert done.returncode == 2
     assert len(done.stderr.splitlines()) == 1
     assert part in done.stderr
 
 
-def test_a_port_in_use_is_one_line(tmp_path: Path) -> None:
+def test_port_in_use_gives_a_one_line_error(tmp_path: Path) -> None:
     with _node("--dir", str(tmp_path)) as (_process, client):
         port = client.connection_pool.connection_kwargs["port"]
         done = CommandLine(tmp_path).run("node", "--port", str(port))

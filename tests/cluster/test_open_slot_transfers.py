@@ -146,9 +146,7 @@ def around_first_image(
     monkeypatch.setattr(snapshotter.Snapshotter, "_start_snapshot", begin_amid)
 
 
-def test_a_slot_that_was_left_open_is_backed_up_whole(
-    pair: Pair, target: LocalCluster, tmp_path: Path
-) -> None:
+def test_backup_includes_all_keys_of_an_open_slot(pair: Pair, target: LocalCluster, tmp_path: Path) -> None:
     pair.open()
     pair.move(KEYS[:6])
     # A timed-out MIGRATE leaves the key on both nodes. Clients see the value on the source.
@@ -159,7 +157,7 @@ def test_a_slot_that_was_left_open_is_backed_up_whole(
     assert_all_are_restored(tmp_path, target)
 
 
-def test_keys_that_move_between_the_images_of_two_shards_are_backed_up(
+def test_backup_includes_keys_migrated_between_two_shard_snapshots(
     pair: Pair, target: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pair.open()
@@ -170,7 +168,7 @@ def test_keys_that_move_between_the_images_of_two_shards_are_backed_up(
 
 
 @pytest.mark.parametrize("is_closed", [False, True])
-def test_a_slot_that_is_opened_as_its_image_begins_is_backed_up_whole(
+def test_backup_includes_a_slot_opened_as_its_snapshot_starts(
     pair: Pair, target: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_closed: bool
 ) -> None:
     def move_some() -> None:
@@ -182,7 +180,7 @@ def test_a_slot_that_is_opened_as_its_image_begins_is_backed_up_whole(
     assert_all_are_restored(tmp_path, target)
 
 
-def test_keys_that_go_back_between_the_two_images_are_backed_up(
+def test_backup_includes_keys_migrated_back_between_two_snapshots(
     pair: Pair, target: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def move_back_and_open() -> None:
@@ -197,7 +195,7 @@ def test_keys_that_go_back_between_the_two_images_are_backed_up(
 
 
 @pytest.mark.parametrize("pair", ["theirs"], indirect=True)
-def test_a_backup_that_cannot_have_an_open_slot_says_what_helps(
+def test_backup_that_cannot_capture_an_open_slot_suggests_a_fix(
     pair: Pair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(snapshotter, "ROUNDS_MAX", 2)
@@ -207,7 +205,7 @@ def test_a_backup_that_cannot_have_an_open_slot_says_what_helps(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_backup_does_not_pass_over_keys_of_a_slot_that_only_its_owner_has_closed(
+def test_backup_fails_rather_than_skip_keys_of_a_slot_closed_only_on_the_source(
     pair: Pair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(snapshotter, "ROUNDS_MAX", 2)
@@ -220,7 +218,7 @@ def test_a_backup_does_not_pass_over_keys_of_a_slot_that_only_its_owner_has_clos
 
 
 @pytest.mark.parametrize("pair", ["theirs"], indirect=True)
-def test_an_import_does_not_pass_over_keys_at_a_primary_without_slots(
+def test_import_fails_rather_than_skip_keys_on_a_primary_without_slots(
     pair: Pair, target: LocalCluster
 ) -> None:
     pair.open()
@@ -228,11 +226,11 @@ def test_an_import_does_not_pass_over_keys_at_a_primary_without_slots(
     words = ["import", f"127.0.0.1:{port_of(pair.old)}", "--dir", str(target.directory), "--replace"]
     done = run_command(words, timeout_s=COMMAND_TIMEOUT_S)
     assert done.returncode == 1
-    assert f"keys of slots 3300 are on their way to 127.0.0.1:{port_of(pair.new)}" in done.stderr
+    assert f"keys of slots 3300 are migrating to 127.0.0.1:{port_of(pair.new)}" in done.stderr
 
 
 @pytest.mark.parametrize("pair", ["ours"], indirect=True)
-def test_an_import_has_the_keys_of_an_open_slot(pair: Pair, target: LocalCluster) -> None:
+def test_import_includes_the_keys_of_an_open_slot(pair: Pair, target: LocalCluster) -> None:
     pair.open()
     pair.move(KEYS[:6])
     with redis.Redis(port=target.address[1]) as client:

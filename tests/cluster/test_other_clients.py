@@ -47,14 +47,14 @@ def test_redis_cli_follows_redirections_across_nodes(cluster: LocalCluster) -> N
         assert _run_tool("redis-cli", "-c", "-p", port, "GET", key) == f"value-{key}\n"
 
 
-def test_redis_cli_finds_the_cluster_sound(cluster: LocalCluster) -> None:
+def test_redis_cli_cluster_check_passes(cluster: LocalCluster) -> None:
     host, port = cluster.address
     checked = _run_tool("redis-cli", "--cluster", "check", f"{host}:{port}")
     assert "[OK] All nodes agree about slots configuration." in checked
     assert "[OK] All 16384 slots covered." in checked
 
 
-def test_redis_benchmark_runs_through_a_cluster(cluster: LocalCluster) -> None:
+def test_redis_benchmark_runs_in_cluster_mode(cluster: LocalCluster) -> None:
     port = str(cluster.addresses[0][1])
     words = (
         "--cluster",
@@ -77,7 +77,7 @@ def test_redis_benchmark_runs_through_a_cluster(cluster: LocalCluster) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_a_pipeline_of_redis_py_reaches_every_slot(cluster: LocalCluster, protocol: int) -> None:
+def test_redis_py_pipeline_reaches_every_slot(cluster: LocalCluster, protocol: int) -> None:
     keys = _a_key_in_every_slot()
     with redis.RedisCluster(*cluster.address, protocol=protocol, decode_responses=True) as client:
         with client.pipeline() as pipeline:

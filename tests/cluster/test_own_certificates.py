@@ -18,7 +18,7 @@ def by_tls(port: int, path: Path) -> bool:
         return bool(client.ping())
 
 
-def test_a_cluster_gets_tls_while_it_is_up_and_takes_it_along(
+def test_tls_can_be_enabled_at_runtime_and_survives_moving_the_directory(
     up: Up, command_line: CommandLine, tmp_path: Path
 ) -> None:
     port = up(nodes=2, replicas=1)
@@ -27,7 +27,7 @@ def test_a_cluster_gets_tls_while_it_is_up_and_takes_it_along(
     authority = command_line.path / "tls" / "ca.crt"
     assert f"redis-cli -c -p {port} --tls --cacert {authority}\n" in changed.stderr
     assert by_tls(port, command_line.path)
-    assert "is up already" in command_line.run("up", "--tls").stderr
+    assert "is already running" in command_line.run("up", "--tls").stderr
     command_line.succeed("down")
     moved = CommandLine(tmp_path / "moved")
     command_line.path.rename(moved.path)
@@ -39,14 +39,14 @@ def test_a_cluster_gets_tls_while_it_is_up_and_takes_it_along(
         moved.path.rename(command_line.path)
 
 
-def test_files_of_others_take_the_place_of_own_ones(
+def test_user_supplied_certificates_replace_generated_ones(
     up: Up, command_line: CommandLine, tmp_path: Path
 ) -> None:
     port = up(nodes=1)
     command_line.succeed("up", "--tls")
     files = Authority.make(tmp_path / "authority").certify("host")
     both = command_line.run("up", "--tls", "--tls-cert-file", files["tls-cert-file"])
-    assert (both.returncode, "leave it out" in both.stderr) == (2, True)
+    assert (both.returncode, "cannot be combined with --tls-cert-file" in both.stderr) == (2, True)
     named = command_line.run("up", "--tls-name", "cache.example.org")
     assert (named.returncode, named.stderr) == (0, "tls-name is cache.example.org now, was none\n")
     replaced = command_line.run("up", *(word for name, path in files.items() for word in (f"--{name}", path)))

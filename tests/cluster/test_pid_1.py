@@ -50,20 +50,22 @@ def test_supervisor_as_pid_1_reaps_orphans(command_line: CommandLine) -> None:
         pytest.skip("PID namespaces are not permitted here")
     words = ["up", "--nodes", "1", "--replicas", "0", "--port", str(free_port_range(1))]
     with running([*CONTAINER, *pycluster(), *words, "--dir", str(command_line.path)]) as container:
-        wait_until(lambda: command_line.run("status").returncode == 0, "the cluster serves")
+        wait_until(lambda: command_line.run("status").returncode == 0, "the cluster's startup")
         [supervisor] = children(container.pid)
         [fork_server] = children(supervisor)
         orphans = children(fork_server).keys()
         assert orphans
         os.kill(fork_server, signal.SIGKILL)
-        wait_until(lambda: orphans <= children(supervisor).keys(), "PID 1 inherits the bus and the node")
+        wait_until(
+            lambda: orphans <= children(supervisor).keys(), "reparenting of the bus and the node to PID 1"
+        )
         for pid in orphans:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        wait_until(lambda: not orphans & children(supervisor).keys(), "the orphans are reaped")
+        wait_until(lambda: not orphans & children(supervisor).keys(), "reaping of the orphans")
 
 
-def test_reaper_leaves_the_exit_status_of_a_child_to_its_owner() -> None:
+def test_reaper_does_not_steal_the_exit_status_of_awaited_children() -> None:
     done = subprocess.run(
         [sys.executable, "-c", FAILING_CHILDREN], capture_output=True, text=True, check=True
     )

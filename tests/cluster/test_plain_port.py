@@ -49,11 +49,11 @@ def alone(tmp_path: Path) -> Iterator[redis.Redis]:
     # By default Valkey waits five seconds for more replicas before it starts a full sync.
     command += ["--repl-diskless-sync-delay", "0"]
     with running(command, stdout=subprocess.DEVNULL), redis.Redis(port=port) as made:
-        wait_until(lambda: bool(made.ping()), "the start of a server")
+        wait_until(lambda: bool(made.ping()), "the Valkey server's startup")
         yield made
 
 
-def test_it_is_a_server_alone_to_its_clients_and_nothing_to_those_of_the_cluster(
+def test_plain_port_acts_as_a_standalone_server_hidden_from_cluster_clients(
     cluster: LocalCluster, client: redis.Redis
 ) -> None:
     assert client.info("cluster") == {"cluster_enabled": 0}
@@ -69,7 +69,7 @@ def test_it_is_a_server_alone_to_its_clients_and_nothing_to_those_of_the_cluster
     assert client.mget("a", "b", "c") == ["1", "2", "3"]
 
 
-def test_clients_go_on_when_the_owner_dies_and_new_ones_are_never_refused(
+def test_clients_survive_a_primary_crash_and_connections_are_never_refused(
     cluster: LocalCluster, client: redis.Redis
 ) -> None:
     is_over = threading.Event()
@@ -101,7 +101,9 @@ def test_clients_go_on_when_the_owner_dies_and_new_ones_are_never_refused(
             for _ in range(2):
                 owner = client.info("server")["process_id"]
                 os.kill(owner, signal.SIGKILL)
-                wait_until(lambda: client.info("replication")["connected_slaves"] == 1, "a replica again")
+                wait_until(
+                    lambda: client.info("replication")["connected_slaves"] == 1, "the replica's reconnect"
+                )
         finally:
             is_over.set()
     # Replication is asynchronous, so each killed primary may lose its last write.
@@ -110,7 +112,7 @@ def test_clients_go_on_when_the_owner_dies_and_new_ones_are_never_refused(
     assert len(connected.result()) <= 2
 
 
-def test_a_cluster_that_is_up_gets_a_plain_port_and_keeps_it(
+def test_plain_port_can_be_added_to_and_removed_from_a_running_cluster(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
     port = up(nodes=2, replicas=1)
@@ -118,14 +120,14 @@ def test_a_cluster_that_is_up_gets_a_plain_port_and_keeps_it(
     told = command_line.run("up", "--plain-port", str(plain_port))
     assert told.returncode == 0
     assert told.stderr.splitlines() == [
-        f"redis://127.0.0.1:{plain_port}/0 is served now",
+        f"now serving redis://127.0.0.1:{plain_port}/0",
         f"memory    ports {port}-{port + 1}: unlimited, noeviction",
         f"          port {plain_port}: unlimited, noeviction",
     ]
     with redis.Redis(port=plain_port) as client:
         client.set("kept", 1)
         again = command_line.run("up", "--plain-port", str(plain_port))
-        assert (again.returncode, "is up already" in again.stderr) == (0, True)
+        assert (again.returncode, "is already running" in again.stderr) == (0, True)
         command_line.succeed("down")
         assert f"plain     redis://127.0.0.1:{plain_port}/0" in command_line.succeed("up", "--detach")
         assert client.get("kept") == b"1"
@@ -142,7 +144,7 @@ def test_a_cluster_that_is_up_gets_a_plain_port_and_keeps_it(
     assert len(command_line.status()["nodes"]) == 2
 
 
-def test_a_database_with_keys_is_not_taken_away(command_line: CommandLine) -> None:
+def test_databases_cannot_be_reduced_below_a_database_with_keys(command_line: CommandLine) -> None:
     port, plain_port = free_port_range(4), free_port()
     places = ("--port", str(port), "--plain-port", str(plain_port))
     command_line.succeed(
@@ -153,15 +155,15 @@ def test_a_database_with_keys_is_not_taken_away(command_line: CommandLine) -> No
         for state in ("up", "down"):
             refused = command_line.run("up", "--detach", "--databases", "16")
             assert (refused.returncode, refused.stderr.count("\n")) == (2, 1), state
-            assert "--databases 16 is too few: " in refused.stderr
-            assert refused.stderr.endswith("has keys in database 3000, which needs --databases 3001\n")
+            assert "--databases 16 is too low: " in refused.stderr
+            assert refused.stderr.endswith("has keys in database 3000; use at least --databases 3001\n")
             command_line.run("down")
         assert command_line.config.settings["databases"] == "4096"
         command_line.succeed("up", "--detach", "--databases", "3001")
         assert client.get("kept") == b"1"
 
 
-def test_a_plain_port_in_use_is_named_and_nothing_is_made(command_line: CommandLine) -> None:
+def test_plain_port_in_use_is_reported_and_nothing_is_created(command_line: CommandLine) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
         refused = command_line.run("up", "--port", str(free_port_range(6)), "--plain-port", str(port))
@@ -171,9 +173,9 @@ def test_a_plain_port_in_use_is_named_and_nothing_is_made(command_line: CommandL
     assert not command_line.directory.config_file.exists()
 
 
-def test_a_planned_change_answers_what_clients_have_sent(cluster: LocalCluster, client: redis.Redis) -> None:
+def test_switchover_replies_to_in_flight_commands(cluster: LocalCluster, client: redis.Redis) -> None:
     port = client.connection_pool.connection_kwargs["port"]
-    wait_until(lambda: client.info("replication")["connected_slaves"] == 1, "a replica")
+    wait_until(lambda: client.info("replication")["connected_slaves"] == 1, "the replica's connection")
     owner = client.info("server")["tcp_port"]
     with redis.Redis(port=port, retry=Retry(NoBackoff(), 0)) as blocked, ThreadPoolExecutor() as pool:
         popped = pool.submit(blocked.blpop, ["nothing"])
@@ -188,7 +190,7 @@ def test_a_planned_change_answers_what_clients_have_sent(cluster: LocalCluster, 
     assert client.info("server")["tcp_port"] != owner
 
 
-def test_status_shows_the_owner_and_each_database(cluster: LocalCluster, client: redis.Redis) -> None:
+def test_status_shows_the_primary_and_per_database_stats(cluster: LocalCluster, client: redis.Redis) -> None:
     client.set("a", 1, ex=100)
     client.select(3)
     with client.pipeline(transaction=False) as many:
@@ -205,7 +207,7 @@ def test_status_shows_the_owner_and_each_database(cluster: LocalCluster, client:
     assert [node.databases for node in nodes if node is not owner] == [()]
 
 
-def test_a_server_moves_there_with_all_its_databases(
+def test_import_to_a_plain_port_copies_all_databases(
     cluster: LocalCluster, client: redis.Redis, alone: redis.Redis
 ) -> None:
     for database in (0, 5, 15):

@@ -25,7 +25,7 @@ def _has(port: int, key: str) -> bool:
         return False
 
 
-def test_an_only_copy_outlives_its_process_until_all_end(command_line: CommandLine) -> None:
+def test_unreplicated_data_survives_node_restarts_but_not_cluster_shutdown(command_line: CommandLine) -> None:
     port = free_port_range(2)
     words = ("--nodes", "1", "--replicas", "0", "--port", str(port))
     command_line.succeed("up", "--detach", *words, "--save", "")
@@ -36,15 +36,15 @@ def test_an_only_copy_outlives_its_process_until_all_end(command_line: CommandLi
     assert _has(port, "key")
     before = command_line.pids()[str(port)]
     os.kill(before, signal.SIGTERM)
-    wait_until(lambda: not Path(f"/proc/{before}").exists(), "the end of the node")
-    wait_until(lambda: _has(port, "key"), "its next start")
+    wait_until(lambda: not Path(f"/proc/{before}").exists(), "the node's exit")
+    wait_until(lambda: _has(port, "key"), "the node's restart")
     directory = command_line.path / "nodes" / str(port)
-    wait_until(lambda: not list(directory.glob("*.rdb")), "the end of the file")
-    assert "no data is kept" in command_line.run("down").stderr
+    wait_until(lambda: not list(directory.glob("*.rdb")), "deletion of the temporary snapshot")
+    assert "the data is not saved" in command_line.run("down").stderr
     assert not list(directory.glob("*.rdb"))
 
 
-def test_a_primary_and_its_replica_that_end_together_lose_nothing(command_line: CommandLine) -> None:
+def test_primary_and_replica_terminated_together_lose_nothing(command_line: CommandLine) -> None:
     port = free_port_range(4)
     words = ("--nodes", "2", "--replicas", "1", "--port", str(port))
     command_line.succeed("up", "--detach", *words, "--save", "")
@@ -52,12 +52,12 @@ def test_a_primary_and_its_replica_that_end_together_lose_nothing(command_line: 
     pids = [command_line.pids()[str(each)] for each in (port, port + 1)]
     for pid in pids:
         os.kill(pid, signal.SIGTERM)
-    wait_until(lambda: not any(Path(f"/proc/{pid}").exists() for pid in pids), "the end of both")
-    wait_until(lambda: _has(port, "key") or _has(port + 1, "key"), "the next start")
+    wait_until(lambda: not any(Path(f"/proc/{pid}").exists() for pid in pids), "the exit of both nodes")
+    wait_until(lambda: _has(port, "key") or _has(port + 1, "key"), "the restart")
 
 
 @pytest.mark.parametrize(("first", "then"), [("yes", "no"), ("no", "yes")])
-def test_the_file_with_the_latest_data_is_loaded_whichever_is_asked_for(
+def test_newest_data_file_is_loaded_when_appendonly_is_toggled(
     command_line: CommandLine, first: str, then: str
 ) -> None:
     port = free_port_range(2)
@@ -72,7 +72,7 @@ def test_the_file_with_the_latest_data_is_loaded_whichever_is_asked_for(
     assert _has(port, "key")
 
 
-def test_down_says_that_the_next_start_has_what_was_saved_before(command_line: CommandLine) -> None:
+def test_down_warns_that_the_next_start_loads_an_older_snapshot(command_line: CommandLine) -> None:
     port = free_port_range(2)
     command_line.succeed(
         "up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port), "--save", ""
@@ -80,12 +80,12 @@ def test_down_says_that_the_next_start_has_what_was_saved_before(command_line: C
     _node(port).set("key", "value")
     _node(port).save()
     _node(port).set("key", "new")
-    assert "nothing written since" in command_line.run("down").stderr
+    assert "UTC are not saved" in command_line.run("down").stderr
     command_line.succeed("up", "--detach")
     assert _has(port, "key")
 
 
-def test_a_primary_that_cannot_save_leaves_its_place_to_a_replica_that_can(command_line: CommandLine) -> None:
+def test_primary_that_cannot_save_switches_over_to_a_replica_that_can(command_line: CommandLine) -> None:
     port = free_port_range(4)
     words = ("--nodes", "2", "--replicas", "1", "--port", str(port))
     command_line.succeed("up", "--detach", *words, "--save", "3600 1000000")
@@ -99,5 +99,5 @@ def test_a_primary_that_cannot_save_leaves_its_place_to_a_replica_that_can(comma
         except redis.RedisError:
             return False
 
-    wait_until(lambda: not accepts(port), "a save that fails")
-    wait_until(lambda: accepts(port + 1), "the other node's turn")
+    wait_until(lambda: not accepts(port), "the rejection of writes after a failed save")
+    wait_until(lambda: accepts(port + 1), "the replica's promotion")

@@ -45,7 +45,7 @@ def setting(port: int, name: str) -> str | None:
     return None
 
 
-def test_config_set_replaces_the_value_of_the_port(cluster: LocalCluster, plain: Any) -> None:
+def test_cluster_wide_config_set_replaces_a_per_port_value(cluster: LocalCluster, plain: Any) -> None:
     primary, replica = node_ports(plain)
     plain.config_set("maxmemory-samples", 9)
     wait_until(lambda: setting(replica, "maxmemory-samples") == "9", "the replicated setting")

@@ -36,7 +36,7 @@ def after(tmp_path: Path) -> Iterator[CommandLine]:
     command_line.run("down")
 
 
-def test_deleted_keys_do_not_come_back_from_a_replica_that_was_off(
+def test_deleted_keys_are_not_resurrected_by_a_replica_that_was_offline(
     command_line: CommandLine, after: CommandLine, tmp_path: Path
 ) -> None:
     port = free_port_range(2)
@@ -44,14 +44,14 @@ def test_deleted_keys_do_not_come_back_from_a_replica_that_was_off(
     command_line.succeed("up", "--detach", "--nodes", "2", "--replicas", "1", "--port", str(port), *files)
     primary, replica = node(port), node(port + 1)
     primary.mset({f"{{k}}{number}": "v" for number in range(KEYS)})
-    wait_until(lambda: replica.dbsize() == KEYS, "the replica's copy")
+    wait_until(lambda: replica.dbsize() == KEYS, "the replica's sync")
     replica.save()
-    wait_until(lambda: not replica.info("persistence")["aof_buffer_length"], "its last bytes")
+    wait_until(lambda: not replica.info("persistence")["aof_buffer_length"], "the replica's AOF flush")
     of_replica = Path("nodes", str(port + 1))
     copy(command_line.path / of_replica, tmp_path / "off")
     primary.flushall()
-    wait_until(lambda: not primary.info("persistence")["rdb_changes_since_last_save"], "the empty dump")
-    wait_until(lambda: not primary.info("persistence")["aof_buffer_length"], "the last bytes")
+    wait_until(lambda: not primary.info("persistence")["rdb_changes_since_last_save"], "the empty snapshot")
+    wait_until(lambda: not primary.info("persistence")["aof_buffer_length"], "the primary's AOF flush")
     copy(command_line.path, after.path)
     shutil.rmtree(after.path / of_replica)
     copy(tmp_path / "off", after.path / of_replica)

@@ -108,7 +108,7 @@ def node_id(port: int) -> str:
     return str(ask(port, "CLUSTER", "MYID"))
 
 
-def test_slots_move_by_redis_cli_while_clients_go_on(port: int) -> None:
+def test_reshard_and_rebalance_work_under_load(port: int) -> None:
     assert "[OK] All 16384 slots covered." in manage("check", port)
     with load(port) as counts:
         moved = ("--cluster-from", node_id(port), "--cluster-to", node_id(port + 1))
@@ -124,7 +124,7 @@ def test_slots_move_by_redis_cli_while_clients_go_on(port: int) -> None:
     assert f"[OK] {keys} keys in 3 primaries" in report.replace("masters", "primaries")
 
 
-def test_slots_that_a_tool_has_left_open_or_without_an_owner_are_fixed(port: int) -> None:
+def test_fix_repairs_open_and_unassigned_slots(port: int) -> None:
     source, target = (port, port + 1)
     slot = int(str(ask(port, "CLUSTER", "KEYSLOT", "b")))
     ask(source, "SET", "b", "1")
@@ -139,7 +139,7 @@ def test_slots_that_a_tool_has_left_open_or_without_an_owner_are_fixed(port: int
         assert client.get("b") == b"1"
 
 
-def test_a_cluster_is_looked_at_and_copied(port: int, tmp_path: Path) -> None:
+def test_info_call_and_backup_work(port: int, tmp_path: Path) -> None:
     assert f"[OK] {KEYS} keys in 3 masters." in manage("info", port)
     assert manage("call", port, "dbsize").count(f"127.0.0.1:{port + 5}: ") == 1
     (tmp_path / "backup").mkdir()
@@ -147,7 +147,7 @@ def test_a_cluster_is_looked_at_and_copied(port: int, tmp_path: Path) -> None:
     assert len(list((tmp_path / "backup").glob("*.rdb"))) == 3
 
 
-def test_a_server_is_imported(port: int, tmp_path: Path) -> None:
+def test_import_copies_a_standalone_server(port: int, tmp_path: Path) -> None:
     source = start_redis(tmp_path / "source")
     try:
         for number in range(100):
@@ -159,12 +159,12 @@ def test_a_server_is_imported(port: int, tmp_path: Path) -> None:
         assert [client.get(f"imported:{number}") for number in range(100)] == [b"%d" % n for n in range(100)]
 
 
-def test_a_replica_and_a_primary_without_slots_are_taken_out(port: int) -> None:
+def test_del_node_removes_a_replica_and_an_empty_primary(port: int) -> None:
     emptied, replica = node_id(port), node_id(port + 5)
     manage("del-node", port, replica)
     words = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 5_460, "NODE", node_id(port + 1))
     assert ask(port, *words) in (True, "OK")
-    wait_until(lambda: port not in slots(port + 1), "moving all slots")
+    wait_until(lambda: port not in slots(port + 1), "the migration of all slots")
     manage("del-node", port + 1, emptied)
     report = manage("check", port + 1)
     assert "[OK] All 16384 slots covered." in report
@@ -173,7 +173,7 @@ def test_a_replica_and_a_primary_without_slots_are_taken_out(port: int) -> None:
     assert replica not in report
 
 
-def test_nodes_that_were_started_one_by_one_become_a_cluster_and_take_another_in(tmp_path: Path) -> None:
+def test_create_and_add_node_work_on_separately_started_nodes(tmp_path: Path) -> None:
     first = free_port_range(8)
     ports = [first + index for index in range(4)]
     addresses = [f"127.0.0.1:{port}" for port in ports]
@@ -183,8 +183,8 @@ def test_nodes_that_were_started_one_by_one_become_a_cluster_and_take_another_in
         assert "[OK] All 16384 slots covered." in manage("create", ports[0], *addresses[1:3])
         assert sorted(slots(ports[1]).values()) == [5_461, 5_461, 5_462]
         manage("add-node", ports[3], addresses[0])
-        wait_until(lambda: len(slots(ports[3])) == 3, "the new node knows the others")
+        wait_until(lambda: len(slots(ports[3])) == 3, "the new node's discovery of the cluster")
         with redis.RedisCluster(host="127.0.0.1", port=ports[3], decode_responses=True) as client:
             assert client.mset_nonatomic({str(number): number for number in range(100)})
             assert client.get("42") == "42"
-        wait_until(lambda: "4 masters" in manage("info", ports[2]), "the others know the new node")
+        wait_until(lambda: "4 masters" in manage("info", ports[2]), "the cluster's discovery of the new node")

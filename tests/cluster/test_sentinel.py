@@ -39,14 +39,14 @@ def port(cluster: LocalCluster) -> int:
 def kill_primary(port: int) -> None:
     """Kill the port's primary once its replica has caught up."""
     with redis.Redis(port=port) as client:
-        wait_until(lambda: client.info("replication")["connected_slaves"] == 1, "a replica")
+        wait_until(lambda: client.info("replication")["connected_slaves"] == 1, "the replica's connection")
         # WAIT covers this connection's last write, and therefore all earlier writes.
         client.set("last", 1)
         assert client.wait(1, 10_000) == 1
         os.kill(client.info("server")["process_id"], signal.SIGKILL)
 
 
-def test_nodes_with_slots_answer_as_servers_do_that_are_no_sentinels(cluster: LocalCluster) -> None:
+def test_cluster_nodes_reject_sentinel_as_an_unknown_command(cluster: LocalCluster) -> None:
     with redis.Redis(port=cluster.address[1]) as client:
         for words in ("MASTERS", "GET-MASTER-ADDR-BY-NAME main", "CKQUORUM main"):
             with pytest.raises(redis.ResponseError, match="unknown command 'SENTINEL'"):
@@ -70,7 +70,7 @@ def test_documented_acl_rules_for_sentinel_clients_are_enforced(port: int) -> No
                     ask(*refused.split())
 
 
-def test_who_has_subscribed_again_hears_of_the_new_primary(port: int) -> None:
+def test_resubscribed_client_receives_switch_master(port: int) -> None:
     retry = Retry(ConstantBackoff(0.1), TRIES_MAX)
     with redis.Redis(port=port, retry=retry) as client, client.pubsub() as news:
         news.subscribe("+switch-master")
@@ -83,7 +83,7 @@ def test_who_has_subscribed_again_hears_of_the_new_primary(port: int) -> None:
     ]
 
 
-def test_redis_py_finds_the_primary_before_and_after_its_death(port: int) -> None:
+def test_redis_py_discovers_the_primary_before_and_after_failover(port: int) -> None:
     retry = Retry(ConstantBackoff(0.1), TRIES_MAX)
     with Sentinel([("localhost", port)], retry=retry) as sentinel:
         assert sentinel.discover_master("main") == ("127.0.0.1", port)
@@ -92,13 +92,13 @@ def test_redis_py_finds_the_primary_before_and_after_its_death(port: int) -> Non
                 assert primary.incr("count") == number + 1
                 kill_primary(port)
             assert primary.get("count") == b"2"
-        wait_until(lambda: len(sentinel.discover_slaves("main")) == 1, "a replica")
+        wait_until(lambda: len(sentinel.discover_slaves("main")) == 1, "discovery of the replica")
         with sentinel.slave_for("main") as replica:
             assert replica.info("replication")["role"] == "slave"
-            wait_until(lambda: replica.get("count") == b"2", "a copy")
+            wait_until(lambda: replica.get("count") == b"2", "replication of the counter")
 
 
-def test_django_redis_goes_on_when_a_primary_dies(port: int) -> None:
+def test_django_redis_survives_a_failover(port: int) -> None:
     if not settings.configured:
         settings.configure()
         django.setup()

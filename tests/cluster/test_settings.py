@@ -25,21 +25,21 @@ def _node(port: int, **options: Any) -> Any:
     return redis.Redis(port=port, decode_responses=True, **options)
 
 
-def test_data_is_there_after_a_restart_and_after_the_next_up(up: Up, command_line: CommandLine) -> None:
+def test_data_survives_node_and_cluster_restarts(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     _node(port).set("key", "value")
     command_line.succeed("restart", str(port))
     assert _node(port).get("key") == "value"
     done = command_line.run("down")
-    assert "nothing is saved" not in done.stderr
+    assert "persistence is off" not in done.stderr
     command_line.succeed("up", "--detach")
     assert _node(port).get("key") == "value"
 
 
-def test_a_cluster_moves_to_another_address_between_two_starts(up: Up, command_line: CommandLine) -> None:
+def test_bind_address_can_change_only_while_the_cluster_is_down(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     refused = command_line.run("up", "--bind", "127.0.0.2")
-    assert (refused.returncode, "can only move after" in refused.stderr) == (2, True)
+    assert (refused.returncode, "cannot change the bind address" in refused.stderr) == (2, True)
     command_line.succeed("down")
     moved = command_line.run("up", "--detach", "--bind", "127.0.0.2")
     assert moved.stderr == "bind is 127.0.0.2 now, was 127.0.0.1\n"
@@ -50,7 +50,7 @@ def test_a_cluster_moves_to_another_address_between_two_starts(up: Up, command_l
     assert line.startswith(f"127.0.0.3:{port}")
 
 
-def test_a_lost_state_is_made_again_from_what_the_nodes_have(up: Up, command_line: CommandLine) -> None:
+def test_lost_state_is_rebuilt_from_the_nodes_files(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
     _node(port).set("key", "value")
     command_line.succeed("down")
@@ -58,21 +58,21 @@ def test_a_lost_state_is_made_again_from_what_the_nodes_have(up: Up, command_lin
     refused = command_line.run("up", "--detach")
     assert (refused.returncode, refused.stderr.count("\n")) == (2, 1)
     assert "--rebuild-state" in refused.stderr
-    assert "was rebuilt from version" in command_line.run("up", "--detach", "--rebuild-state").stderr
+    assert "from cluster map version" in command_line.run("up", "--detach", "--rebuild-state").stderr
     with redis.RedisCluster(host="127.0.0.1", port=port, decode_responses=True) as client:
         assert client.get("key") == "value"
 
 
-def test_a_cluster_made_without_save_points_says_so_until_it_gets_some(command_line: CommandLine) -> None:
+def test_cluster_without_save_points_warns_until_saving_is_enabled(command_line: CommandLine) -> None:
     port = free_port_range(1)
     # Earlier releases created clusters without save points by default.
     config = attrs.evolve(UpOptions(nodes=1, replicas=0, port=port).new_config(), settings={}, defaulted=())
     command_line.directory.make()
     command_line.directory.create(config)
-    assert "nothing is saved" in command_line.run("up", "--detach").stderr
+    assert "persistence is off" in command_line.run("up", "--detach").stderr
     assert _node(port).config_get("save") == {"save": ""}
     _node(port).set("old", "value")
-    assert "saved at this end" in command_line.run("down").stderr
+    assert "saved at this shutdown" in command_line.run("down").stderr
     changed = command_line.run("up", "--detach", "--save", "3600 1")
     assert changed.stderr == "save is 3600 1 now\n"
     assert _node(port).get("old") == "value"
@@ -82,7 +82,7 @@ def test_a_cluster_made_without_save_points_says_so_until_it_gets_some(command_l
     assert _node(port).get("key") == "value"
 
 
-def test_a_running_cluster_takes_over_settings(up: Up, command_line: CommandLine) -> None:
+def test_up_applies_settings_to_a_running_cluster(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()
     changed = command_line.run("up", "--appendonly", "yes", "--maxmemory", "50mb", "--requirepass", "secret")
@@ -105,13 +105,13 @@ def test_a_running_cluster_takes_over_settings(up: Up, command_line: CommandLine
     assert adoption.bus_is_current(command_line.directory, command_line.config)
     # A setting that nodes only read at startup.
     told = command_line.run("up", "--tcp-backlog", "100")
-    assert (told.returncode, "restarted for this: clients have to connect again" in told.stderr) == (0, True)
+    assert (told.returncode, "clients must reconnect" in told.stderr) == (0, True)
     after = command_line.pids()
     assert not set(after.values()) & set(before.values())
     assert _node(port, password="secret").config_get("tcp-backlog") == {"tcp-backlog": "100"}
 
 
-def test_what_a_node_rewrites_lasts_until_a_later_up_says_otherwise(
+def test_config_rewrite_override_lasts_until_up_changes_the_setting(
     up: Up, command_line: CommandLine
 ) -> None:
     port = up(nodes=2, replicas=0)
@@ -129,7 +129,7 @@ def test_what_a_node_rewrites_lasts_until_a_later_up_says_otherwise(
         other.execute_command("GET", "{3560}")
     changed = command_line.run("up", "--maxmemory", "0")
     assert changed.stderr.splitlines()[-2:] == [
-        f"maxmemory is the cluster's again on {port}",
+        f"removed the per-node override of maxmemory on {port}",
         f"memory    ports {port}-{port + 1}: unlimited, noeviction",
     ]
     assert node.config_get("maxmemory") == {"maxmemory": "0"}
@@ -140,7 +140,7 @@ def test_what_a_node_rewrites_lasts_until_a_later_up_says_otherwise(
     }
 
 
-def test_nodes_that_outlived_their_supervisor_take_over_settings(up: Up, command_line: CommandLine) -> None:
+def test_up_applies_settings_to_adopted_nodes(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()
     command_line.kill_supervisor()
@@ -183,7 +183,7 @@ def _copies_watched(command_line: CommandLine, ports: list[int]) -> Iterator[Non
 
 
 @pytest.mark.parametrize("is_supervised", [True, False], ids=["live", "without a supervisor"])
-def test_the_bus_never_counts_on_more_copies_than_writes_have(
+def test_bus_never_assumes_more_acks_than_nodes_require(
     up: Up, command_line: CommandLine, is_supervised: bool
 ) -> None:
     port = up(nodes=3, replicas=2)
@@ -195,5 +195,5 @@ def test_the_bus_never_counts_on_more_copies_than_writes_have(
             command_line.succeed("up", "--ack-replicas", str(count), *([] if is_supervised else ["--detach"]))
             wait_until(
                 lambda: adoption.bus_is_current(command_line.directory, command_line.config),
-                "the bus has heard",
+                "the bus's settings update",
             )

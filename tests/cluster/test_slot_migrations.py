@@ -18,11 +18,11 @@ def migrate(source: int, target: int) -> dict[str, object]:
     target_id = ask(("127.0.0.1", target), "CLUSTER", "MYID").decode()
     words = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 1, "NODE", target_id)
     assert ask(("127.0.0.1", source), *words) == b"OK"
-    wait_until(lambda: fields(source)["state"] in (b"success", b"failed"), "moving two slots")
+    wait_until(lambda: fields(source)["state"] in (b"success", b"failed"), "the slot migration")
     return fields(source)
 
 
-def test_slots_move_with_their_keys_and_the_list_says_so_as_valkeys(up: Callable[..., int]) -> None:
+def test_migrateslots_moves_keys_and_getslotmigrations_matches_valkey(up: Callable[..., int]) -> None:
     port = up(nodes=2)
     with redis.RedisCluster(host="127.0.0.1", port=port, decode_responses=True) as client:
         # The key hashes to slot 0.

@@ -117,9 +117,7 @@ def test_replica_is_backed_up_only_while_it_has_all_writes(start: Start, tmp_pat
     assert_refused(address_of(replica), tmp_path / "cut-off", r"its link to \S+ is down")
 
 
-def test_primary_that_is_fenced_or_whose_replica_was_promoted_is_refused(
-    start: Start, tmp_path: Path
-) -> None:
+def test_backup_refuses_a_fenced_or_replaced_primary(start: Start, tmp_path: Path) -> None:
     primary = start()
     replica = replica_of(primary, start)
     replica.replicaof("NO", "ONE")
@@ -135,7 +133,7 @@ def test_primary_that_is_fenced_or_whose_replica_was_promoted_is_refused(
     assert_refused(address_of(primary), tmp_path / "fenced", "min-replicas-to-write")
 
 
-def test_redis_cluster_primary_needs_a_majority(start: Start, tmp_path: Path) -> None:
+def test_redis_cluster_primary_must_be_confirmed_by_a_majority(start: Start, tmp_path: Path) -> None:
     first, second = (start("--cluster-enabled", "yes") for _ in range(2))
     first.execute_command("CLUSTER ADDSLOTSRANGE", 0, 8191)
     with pytest.raises(StaleError, match="its cluster_state is fail"):
@@ -166,7 +164,7 @@ def test_backup_does_not_contain_an_unconfirmed_write(cluster: LocalCluster, tmp
         Verifier(ClientOptions()).check_copied_position(source, Position("0" * 40, 0))
 
 
-def test_confirmed_data_is_backed_up_while_the_replica_is_away(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_confirmed_data_is_backed_up_while_the_replica_is_down(cluster: LocalCluster, tmp_path: Path) -> None:
     primary, replica = sorted(cluster.status().nodes, key=lambda node: node.role != "primary")
     source = Address("127.0.0.1", primary.port)
     assert replica.pid is not None
@@ -175,7 +173,7 @@ def test_confirmed_data_is_backed_up_while_the_replica_is_away(cluster: LocalClu
         with stopped(replica.pid):
             assert client.client_kill_filter(_type="replica") == 1
             assert b"confirmed-earlier" in back_up(source, tmp_path / "alone")
-        wait_until(lambda: client.wait(1, 100) == 1, "the replica to reconnect")
+        wait_until(lambda: client.wait(1, 100) == 1, "the replica's reconnect")
 
 
 def test_restore_reports_writes_that_were_not_confirmed(cluster: LocalCluster, tmp_path: Path) -> None:
@@ -217,7 +215,7 @@ class OnFollow(PlainProgress):
         self.end_wanted = trio.Event()
 
     def report(self, text: str) -> None:
-        if "follows the source" in text:
+        if "replicating from the source" in text:
             self._action()
             self.end_wanted.set()
 
@@ -233,7 +231,7 @@ async def test_cut_over_fails_if_the_source_has_been_demoted(start: Start, clust
 
     progress, plan = OnFollow(switch_over), ImportPlan(follow=True, replace=True)
     async with AsyncCluster(*address_of(source)) as old, AsyncCluster(*cluster.address) as new:
-        with impatient(), pytest.RaisesGroup(pytest.RaisesExc(StaleError, match="not a primary any more")):
+        with impatient(), pytest.RaisesGroup(pytest.RaisesExc(StaleError, match="no longer a primary")):
             await Import(old, new, plan, progress, progress.end_wanted).run()
 
 

@@ -55,7 +55,7 @@ def suspend() -> Iterator[Callable[[int], None]]:
             os.kill(pid, signal.SIGCONT)
 
 
-def test_down_wakes_a_suspended_supervisor(
+def test_down_resumes_a_suspended_supervisor(
     up: Up, command_line: CommandLine, suspend: Callable[[int], None]
 ) -> None:
     up()
@@ -66,7 +66,7 @@ def test_down_wakes_a_suspended_supervisor(
     _assert_nothing_runs(command_line)
 
 
-def test_down_wakes_suspended_nodes(
+def test_down_resumes_suspended_nodes(
     up: Up, command_line: CommandLine, suspend: Callable[[int], None]
 ) -> None:
     up()
@@ -78,7 +78,7 @@ def test_down_wakes_suspended_nodes(
     assert "had to kill" not in command_line.directory.supervisor_log.read_text()
 
 
-def test_status_tells_of_a_suspended_supervisor_and_asks_the_nodes_itself(
+def test_status_reports_a_suspended_supervisor_and_queries_nodes_directly(
     up: Up, command_line: CommandLine, suspend: Callable[[int], None]
 ) -> None:
     up()
@@ -93,7 +93,7 @@ def test_status_tells_of_a_suspended_supervisor_and_asks_the_nodes_itself(
     assert command_line.status()["supervisor_answers"] is False
 
 
-def test_down_does_without_a_supervisor_that_hangs(
+def test_down_kills_a_hung_supervisor(
     up: Up, command_line: CommandLine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     up()

@@ -14,7 +14,7 @@ from support.waiting import wait_until
 from pycluster.supervisor.directory import adoption
 
 
-def test_it_shows_nodes_and_what_they_do(up: Callable[..., int], command_line: CommandLine) -> None:
+def test_top_shows_node_roles_and_cluster_state(up: Callable[..., int], command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
     with redis.Redis(port=port) as client:
         client.set("key", "value")
@@ -33,7 +33,7 @@ def test_it_shows_nodes_and_what_they_do(up: Callable[..., int], command_line: C
     replica = adoption.running_node(command_line.directory, command_line.config.nodes[1])
     assert replica is not None
     replica.identity.send_signal(signal.SIGKILL)
-    wait_until(lambda: not replica.identity.is_alive(), "the replica has ended")
+    wait_until(lambda: not replica.identity.is_alive(), "the replica's exit")
     lines = command_line.succeed("top", "--once").splitlines()
     assert " is degraded " in lines[0]
     assert (lines[4].split()[0], lines[4].split()[-1]) == (str(port + 1), "down")

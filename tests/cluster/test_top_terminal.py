@@ -68,7 +68,7 @@ def running_top(path: Path, *, stdin: int | None = None) -> Iterator[Session]:
         yield session
 
 
-def test_q_quits_also_after_a_suspension(tmp_path: Path) -> None:
+def test_q_quits_after_suspend_and_resume(tmp_path: Path) -> None:
     with running_top(tmp_path) as top:
         os.write(top.keyboard, b"x\n")
         top.process.send_signal(signal.SIGTSTP)
@@ -97,7 +97,7 @@ def test_error_restores_the_terminal(tmp_path: Path) -> None:
         assert top.is_restored()
 
 
-def test_standard_input_that_is_no_terminal_is_ignored(tmp_path: Path) -> None:
+def test_non_terminal_stdin_is_ignored(tmp_path: Path) -> None:
     with running_top(tmp_path, stdin=subprocess.DEVNULL) as top:
         for _refresh in range(3):
             top.expect(HEADLINE)

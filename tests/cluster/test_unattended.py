@@ -21,7 +21,7 @@ from pycluster.supervisor.provisioning.ports import free_port_range
 Up = Callable[..., int]
 
 
-def test_a_closed_pipe_and_a_closed_terminal_end_nobody(command_line: CommandLine) -> None:
+def test_cluster_survives_a_closed_pipe_and_sighup(command_line: CommandLine) -> None:
     port = free_port_range(1)
     words = ["up", "--nodes", "1", "--replicas", "0", "--port", str(port), "--dir", str(command_line.path)]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
@@ -42,19 +42,21 @@ def test_a_closed_pipe_and_a_closed_terminal_end_nobody(command_line: CommandLin
         assert process.wait(timeout=COMMAND_TIMEOUT_S) == 0
 
 
-def test_a_copy_of_a_clusters_directory_is_another_cluster(up: Up, command_line: CommandLine) -> None:
+def test_copied_directory_is_a_separate_cluster(up: Up, command_line: CommandLine) -> None:
     up(nodes=1)
     before = command_line.pids()
     path = command_line.path.with_name("copy")
     shutil.copytree(command_line.path, path, ignore=shutil.ignore_patterns("*.sock"))
     copy = CommandLine(path)
-    assert copy.succeed("down") == "nothing was running\n"
+    assert copy.succeed("down") == "the cluster was not running\n"
     assert copy.status()["state"] == "down"
     assert "in use" in copy.run("up").stderr
     assert command_line.pids() == before
 
 
-def test_a_cluster_goes_with_its_directory(up: Up, command_line: CommandLine) -> None:
+def test_running_cluster_can_be_managed_after_its_directory_is_moved(
+    up: Up, command_line: CommandLine
+) -> None:
     port = up(nodes=1)
     assert redis.Redis(port=port).set("key", "value")
     moved = CommandLine(command_line.path.rename(command_line.path.with_name("moved")))
@@ -65,24 +67,20 @@ def test_a_cluster_goes_with_its_directory(up: Up, command_line: CommandLine) ->
     moved.succeed("down")
 
 
-def test_a_supervisor_whose_lock_and_socket_were_deleted_is_still_known(
-    up: Up, command_line: CommandLine
-) -> None:
+def test_supervisor_is_found_after_its_lock_and_socket_are_deleted(up: Up, command_line: CommandLine) -> None:
     up(nodes=1)
     before = command_line.pids()
     directory = command_line.directory
     directory.lock_file.unlink()
     directory.control_socket.unlink()
-    wait_until(directory.control_socket.exists, "the socket is made again")
-    assert "this cluster is up already" in command_line.run("up", "--detach").stderr
+    wait_until(directory.control_socket.exists, "re-creation of the socket")
+    assert "is already running" in command_line.run("up", "--detach").stderr
     assert command_line.pids() == before
     assert command_line.succeed("down") == "stopped\n"
     assert command_line.status()["state"] == "down"
 
 
-def test_a_node_that_cannot_save_is_not_restarted_and_ends_with_the_cluster(
-    up: Up, command_line: CommandLine
-) -> None:
+def test_node_that_cannot_save_refuses_restart_but_stops_on_down(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     before = command_line.pids()
     shutil.rmtree(command_line.path / "nodes" / str(port))
@@ -100,10 +98,10 @@ def test_a_node_that_cannot_save_is_not_restarted_and_ends_with_the_cluster(
     assert not Path(f"/proc/{before[str(port)]}").exists()
 
 
-def test_down_reaches_a_cluster_in_another_pid_namespace(up: Up, command_line: CommandLine) -> None:
+def test_down_stops_a_cluster_in_another_pid_namespace(up: Up, command_line: CommandLine) -> None:
     elsewhere = ["unshare", "--map-root-user", "--pid", "--fork", "--mount-proc"]
     if shutil.which("unshare") is None or subprocess.run([*elsewhere, "true"], check=False).returncode:
-        pytest.skip("no PID namespace is to be had here")
+        pytest.skip("PID namespaces are not permitted here")
     port = up(nodes=1)
     words = [*elsewhere, *pycluster(), "down", "--dir", str(command_line.path)]
     command_line.kill_supervisor()
@@ -119,22 +117,22 @@ def test_a_cluster_whose_directory_was_deleted_can_be_stopped(up: Up, command_li
     pids = command_line.pids().values()
     shutil.rmtree(command_line.path)
     refused = command_line.run("up", "--nodes", "2", "--replicas", "0", "--port", str(port))
-    assert "in use by a cluster whose files were deleted here" in refused.stderr
+    assert "in use by a cluster whose files were deleted" in refused.stderr
     stopped = command_line.run("down")
     assert stopped.returncode == 1
-    assert "had been deleted" in stopped.stderr
+    assert "were deleted while the cluster was running" in stopped.stderr
     assert not any(Path(f"/proc/{pid}").exists() for pid in pids)
     assert "no cluster" in command_line.run("down").stderr
 
 
-def test_down_says_why_the_append_only_file_could_not_be_written(up: Up, command_line: CommandLine) -> None:
+def test_down_reports_why_the_aof_could_not_be_written(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     command_line.succeed("up", "--save", "")
     redis.Redis(port=port).set("key", "value")
     [plan] = command_line.config.nodes
     in_the_way = command_line.directory.node_directory(plan) / "appendonlydir" / "temp-appendonly.aof.base"
     (in_the_way / "full").mkdir(parents=True)
-    assert "could not write its append-only file" in command_line.run("up", "--appendonly", "yes").stderr
+    assert "could not rewrite its append-only file" in command_line.run("up", "--appendonly", "yes").stderr
     stopped = command_line.run("down")
     assert stopped.returncode == 1
     assert f"{port} could not save its data: Is a directory; see " in stopped.stderr

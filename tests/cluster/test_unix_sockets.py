@@ -37,7 +37,7 @@ def by_role(node) -> str:
     return str(node.role)
 
 
-def test_our_clients_need_no_tcp(cluster: LocalCluster) -> None:
+def test_clients_prefer_unix_sockets_unless_disabled(cluster: LocalCluster) -> None:
     paths = {port: f"{socket_path(cluster.directory, port)}:0".encode() for _, port in cluster.addresses}
     with Cluster(*cluster.address, password=PASSWORD) as client:
         assert {port: came_by(client, port) for port in paths} == paths
@@ -55,7 +55,7 @@ def test_our_clients_need_no_tcp(cluster: LocalCluster) -> None:
         assert came_by(client, cluster.address[1]).startswith(b"127.0.0.1:")
 
 
-def test_a_replica_follows_without_tcp_and_is_shown_by_its_address(cluster: LocalCluster) -> None:
+def test_replica_uses_a_unix_socket_but_is_listed_by_its_tcp_address(cluster: LocalCluster) -> None:
     is_roomy = 2 * int(Path("/proc/sys/net/core/wmem_max").read_text()) >= SEND_BUFFER_BYTES
     primary, replica = sorted((node for node in cluster.status().nodes if not node.plain_port), key=by_role)
     with redis.Redis(port=primary.port, password=PASSWORD, decode_responses=True) as client:
@@ -67,7 +67,7 @@ def test_a_replica_follows_without_tcp_and_is_shown_by_its_address(cluster: Loca
         assert (shown["ip"], shown["port"]) == ("127.0.0.1", replica.port)
 
 
-def test_a_replica_follows_by_tcp_when_a_socket_is_gone_or_anothers(cluster: LocalCluster) -> None:
+def test_replica_falls_back_to_tcp_if_the_socket_is_missing_or_foreign(cluster: LocalCluster) -> None:
     primary, _ = sorted((node for node in cluster.status().nodes if not node.plain_port), key=by_role)
     path = socket_path(cluster.directory, primary.port)
     path.unlink()
@@ -85,7 +85,7 @@ def test_a_replica_follows_by_tcp_when_a_socket_is_gone_or_anothers(cluster: Loc
     cluster.restart(primary.port)
 
 
-def test_status_names_no_folder_in_which_another_has_a_nodes_socket(cluster: LocalCluster) -> None:
+def test_status_omits_a_socket_directory_with_a_foreign_socket(cluster: LocalCluster) -> None:
     port = cluster.address[1]
     path = socket_path(cluster.directory, port)
     aside = path.rename(path.with_suffix(".aside"))
@@ -98,7 +98,7 @@ def test_status_names_no_folder_in_which_another_has_a_nodes_socket(cluster: Loc
     assert str(path.parent) not in shown
 
 
-def test_a_client_goes_on_by_tcp_when_a_socket_is_gone(cluster: LocalCluster) -> None:
+def test_client_falls_back_to_tcp_if_the_socket_is_missing(cluster: LocalCluster) -> None:
     port = cluster.address[1]
     with Cluster(*cluster.address, password=PASSWORD) as client:
         assert came_by(client, port).startswith(b"/")
@@ -108,7 +108,7 @@ def test_a_client_goes_on_by_tcp_when_a_socket_is_gone(cluster: LocalCluster) ->
     cluster.restart(0)
 
 
-def test_doctor_names_sockets_that_were_deleted_and_what_brings_them_back(cluster: LocalCluster) -> None:
+def test_doctor_reports_deleted_sockets_and_their_remedy(cluster: LocalCluster) -> None:
     port, plain_port = cluster.address[1], urlsplit(cluster.plain_url).port
     assert plain_port is not None
     cluster.wait_serving()
@@ -126,7 +126,7 @@ def test_doctor_names_sockets_that_were_deleted_and_what_brings_them_back(cluste
     assert path.exists()
 
 
-def test_a_killed_node_is_reached_at_the_same_path_again(cluster: LocalCluster) -> None:
+def test_restarted_node_listens_on_the_same_socket_path(cluster: LocalCluster) -> None:
     port = cluster.address[1]
     with Cluster(*cluster.address, password=PASSWORD) as client:
         client.set("key", 1)
@@ -136,7 +136,7 @@ def test_a_killed_node_is_reached_at_the_same_path_again(cluster: LocalCluster) 
         wait_until(lambda: came_by(client, port).startswith(b"/"), "a connection to the new process")
 
 
-def test_other_clients_give_the_path(cluster: LocalCluster) -> None:
+def test_third_party_clients_can_connect_by_socket_path(cluster: LocalCluster) -> None:
     plain_port = urlsplit(cluster.plain_url).port
     assert plain_port is not None
     url = f"unix://{socket_path(cluster.directory, plain_port)}?db=3"
@@ -150,7 +150,7 @@ def test_other_clients_give_the_path(cluster: LocalCluster) -> None:
     assert f"redis-cli -s {socket_folder(cluster.directory)}/PORT.sock" in done.stdout
 
 
-def test_a_plain_ports_socket_leads_to_the_next_owner(cluster: LocalCluster) -> None:
+def test_plain_port_socket_follows_the_primary_after_failover(cluster: LocalCluster) -> None:
     plain_port = urlsplit(cluster.plain_url).port
     assert plain_port is not None
     with Cluster("127.0.0.1", plain_port, password=PASSWORD) as client:
@@ -164,14 +164,14 @@ def test_a_plain_ports_socket_leads_to_the_next_owner(cluster: LocalCluster) -> 
     cluster.wait_serving()
 
 
-def test_a_proxy_keeps_its_clients(cluster: LocalCluster) -> None:
+def test_clients_do_not_bypass_a_proxy(cluster: LocalCluster) -> None:
     with Proxy() as proxy:
         proxy.target = cluster.address[1]
         with Cluster("127.0.0.1", proxy.port, password=PASSWORD) as client:
             assert came_by(client, proxy.port).startswith(b"127.0.0.1:")
 
 
-def test_without_a_folder_a_cluster_serves_at_its_ports(tmp_path: Path) -> None:
+def test_cluster_serves_over_tcp_if_the_socket_directory_is_unusable(tmp_path: Path) -> None:
     data = tmp_path / "data"
     folder = socket_folder(data)
     folder.write_text("not ours")
@@ -180,13 +180,13 @@ def test_without_a_folder_a_cluster_serves_at_its_ports(tmp_path: Path) -> None:
             with Cluster(*cluster.address) as client:
                 assert came_by(client, cluster.address[1]).startswith(b"127.0.0.1:")
             log = (data / "nodes" / str(cluster.address[1]) / "node.log").read_text()
-            assert log.count("clients on this host come by the port alone") == 1
+            assert log.count("local clients will use TCP") == 1
         assert folder.read_text() == "not ours"
     finally:
         folder.unlink()
 
 
-def test_a_cluster_that_has_ended_leaves_no_socket() -> None:
+def test_stopped_cluster_leaves_no_sockets() -> None:
     with LocalCluster(nodes=1, replicas=0, plain_port=0) as cluster:
         folder = socket_folder(cluster.directory)
         assert len(list(folder.iterdir())) == 3

@@ -36,7 +36,7 @@ def line(tmp_path_factory):
         replica.sendall(b'REPLCONF ip-address "x\\r\\nmaxmemory:many\\r\\nx:"\r\n')
         replica.recv(1024)
         replica.sendall(b"PSYNC ? -1\r\n")
-        wait_until(lambda: "connected_slaves:1" in raw_info(port), "the replica is listed")
+        wait_until(lambda: "connected_slaves:1" in raw_info(port), "the replica's connection")
         yield line
 
 
@@ -57,7 +57,7 @@ def assert_harmless(done):
         (("logs",), ESCAPED),
         (("acl", "list"), ESCAPED),
         (("acl", "list", f"missing{HOSTILE}"), f"missing{ESCAPED}"),
-        (("acl", "set", "a\x1b[31mb", "off"), r"a\x1b[31mb is the same"),
+        (("acl", "set", "a\x1b[31mb", "off"), r"updated user a\x1b[31mb on all nodes"),
         (("acl", "set", "b\udcff", "off"), "not valid UTF-8"),
         (("config", "set", "eviction-protect", "b\udcff"), "not valid UTF-8"),
         (("config", "get", "proc-title-template"), rf"{ESCAPED}\x0aforged"),

@@ -23,7 +23,7 @@ from pycluster.supervisor.rolling_restart.replacement import replace_supervisor
 Up = Callable[..., int]
 
 
-def test_a_detached_cluster_serves_when_the_command_returns(up: Up, command_line: CommandLine) -> None:
+def test_detached_cluster_is_serving_when_up_returns(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=4, replicas=1)
     status = command_line.status()
     assert status["state"] == "ok"
@@ -35,14 +35,14 @@ def test_a_detached_cluster_serves_when_the_command_returns(up: Up, command_line
         assert [client.get(f"key{index}") for index in range(20)] == [b"%d" % index for index in range(20)]
 
 
-def test_down_ends_every_process_and_a_later_up_needs_no_options(up: Up, command_line: CommandLine) -> None:
+def test_down_stops_every_process_and_a_later_up_needs_no_options(up: Up, command_line: CommandLine) -> None:
     up()
     before = command_line.status()
     assert "stopped" in command_line.succeed("down")
     assert adoption.running_supervisor(command_line.directory) is None
     assert adoption.running_bus(command_line.directory) is None
     assert adoption.running_nodes(command_line.directory, command_line.config) == {}
-    assert "nothing was running" in command_line.succeed("down")
+    assert "the cluster was not running" in command_line.succeed("down")
     command_line.succeed("up", "--detach")
     after = command_line.status()
     assert after["state"] == "ok"
@@ -50,7 +50,7 @@ def test_down_ends_every_process_and_a_later_up_needs_no_options(up: Up, command
 
 
 @pytest.mark.parametrize("signum", [signal.SIGINT, signal.SIGTERM])
-def test_a_signal_to_the_foreground_command_stops_all_cleanly(
+def test_signal_to_foreground_up_stops_the_cluster_cleanly(
     command_line: CommandLine, signum: signal.Signals
 ) -> None:
     port = free_port_range(2)
@@ -67,12 +67,12 @@ def test_a_signal_to_the_foreground_command_stops_all_cleanly(
     assert adoption.running_nodes(command_line.directory, command_line.config) == {}
 
 
-def test_an_interrupt_while_it_comes_up_leaves_nothing_behind(command_line: CommandLine) -> None:
+def test_interrupt_during_startup_leaves_no_processes(command_line: CommandLine) -> None:
     port = free_port_range(2)
     words = ["up", "--nodes", "2", "--replicas", "0", "--port", str(port), "--dir", str(command_line.path)]
     pipes = {"stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE}
     with running([*pycluster(), *words], **pipes) as process:
-        wait_until(command_line.directory.config_file.exists, "laying out the directory")
+        wait_until(command_line.directory.config_file.exists, "creation of the cluster directory")
         process.send_signal(signal.SIGINT)
         errors = process.communicate(timeout=COMMAND_TIMEOUT_S)[1]
     assert process.returncode == 130
@@ -81,7 +81,7 @@ def test_an_interrupt_while_it_comes_up_leaves_nothing_behind(command_line: Comm
     assert adoption.running_bus(command_line.directory) is None
 
 
-def test_restart_puts_a_new_process_into_the_place(up: Up, command_line: CommandLine) -> None:
+def test_restart_replaces_only_the_given_node(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()
     command_line.succeed("restart", str(port))
@@ -91,7 +91,7 @@ def test_restart_puts_a_new_process_into_the_place(up: Up, command_line: Command
     assert command_line.status()["state"] == "ok"
 
 
-def test_status_shows_nodes_and_fails_when_not_all_is_well(up: Up, command_line: CommandLine) -> None:
+def test_status_lists_nodes_and_fails_when_the_cluster_is_down(up: Up, command_line: CommandLine) -> None:
     port = up()
     text = command_line.succeed("status")
     assert [line.split()[0] for line in text.splitlines()[-2:]] == [str(port), str(port + 1)]
@@ -102,7 +102,7 @@ def test_status_shows_nodes_and_fails_when_not_all_is_well(up: Up, command_line:
     assert "is down" in stopped.stdout
 
 
-def test_logs_of_one_node_and_of_all(up: Up, command_line: CommandLine) -> None:
+def test_logs_shows_one_node_or_all_processes(up: Up, command_line: CommandLine) -> None:
     port = up()
     assert f"node:{port}" in command_line.succeed("logs", str(port))
     everything = command_line.succeed("logs", "-n", "1000")
@@ -110,7 +110,7 @@ def test_logs_of_one_node_and_of_all(up: Up, command_line: CommandLine) -> None:
     assert {"supervisor", "bus", str(port), str(port + 1)} <= sources
 
 
-def test_a_setting_given_to_up_reaches_every_node(command_line: CommandLine) -> None:
+def test_setting_passed_to_up_reaches_every_node(command_line: CommandLine) -> None:
     port = free_port_range(2)
     command_line.succeed(
         *("up", "--detach", "--nodes", "2", "--replicas", "0", "--port", str(port)),
@@ -123,7 +123,7 @@ def test_a_setting_given_to_up_reaches_every_node(command_line: CommandLine) -> 
         assert settings["hz"] == "20"
 
 
-def test_a_cluster_that_is_stopped_while_its_supervisor_is_replaced_stays_down(
+def test_cluster_stopped_during_supervisor_reexec_stays_down(
     up: Up, command_line: CommandLine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     up()
@@ -135,7 +135,7 @@ def test_a_cluster_that_is_stopped_while_its_supervisor_is_replaced_stays_down(
     monkeypatch.setattr(ReexecCommand, "from_current_environment", lambda _directory: slow)
     with ThreadPoolExecutor(1) as pool:
         replaced = pool.submit(replace_supervisor, command_line.directory)
-        wait_until(begun.exists, "the supervisor has given way")
+        wait_until(begun.exists, "the supervisor's re-exec")
         assert "stopped" in command_line.succeed("down")
         may_go_on.touch()
         with pytest.raises(SupervisorError, match="the cluster was stopped"):
@@ -145,7 +145,7 @@ def test_a_cluster_that_is_stopped_while_its_supervisor_is_replaced_stays_down(
     assert command_line.status()["state"] == "ok"
 
 
-def test_down_ends_a_cluster_whose_supervisor_gives_way(up: Up, command_line: CommandLine) -> None:
+def test_down_stops_a_cluster_with_a_pending_supervisor_reexec(up: Up, command_line: CommandLine) -> None:
     up()
     socket = command_line.directory.control_socket
     with ThreadPoolExecutor(1) as pool:

@@ -23,7 +23,7 @@ def _ada(port: int) -> Any:
     return _node(port, username="ada", password="secret")
 
 
-def test_a_cluster_works_though_its_default_user_is_off(command_line: CommandLine, tmp_path: Path) -> None:
+def test_cluster_works_with_the_default_user_disabled(command_line: CommandLine, tmp_path: Path) -> None:
     """Replication, the supervisor's queries and switchovers all work, with real processes."""
     users = tmp_path / "users.acl"
     users.write_text("user default off\r\nuser ada on >secret ~* &* +@all\r\n")
@@ -39,7 +39,7 @@ def test_a_cluster_works_though_its_default_user_is_off(command_line: CommandLin
     assert _ada(port).wait(1, 5_000) == 1
     assert {node["state"] for node in command_line.status()["nodes"]} == {"serving"}
     command_line.succeed("restart", str(port))
-    wait_until(lambda: _ada(port + 1).info("replication")["role"] in ("master", "slave"), "a role")
+    wait_until(lambda: _ada(port + 1).info("replication")["role"] in ("master", "slave"), "role assignment")
     with redis.RedisCluster(
         "127.0.0.1", port, username="ada", password="secret", decode_responses=True
     ) as client:
@@ -48,7 +48,7 @@ def test_a_cluster_works_though_its_default_user_is_off(command_line: CommandLin
     assert (down.returncode, down.stderr) == (0, "")
 
 
-def test_users_among_the_settings_are_changed_by_a_later_up(up: Up, command_line: CommandLine) -> None:
+def test_up_user_option_replaces_the_configured_users(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2)
     pids = command_line.pids()
     said = command_line.run(
@@ -69,7 +69,9 @@ def test_users_among_the_settings_are_changed_by_a_later_up(up: Up, command_line
     assert "secret" not in refused.stderr
 
 
-def test_the_newest_word_says_where_users_are(up: Up, command_line: CommandLine, tmp_path: Path) -> None:
+def test_most_recent_of_user_and_aclfile_options_wins(
+    up: Up, command_line: CommandLine, tmp_path: Path
+) -> None:
     port = up(nodes=1)
     users = tmp_path / "users.acl"
     users.write_text("# ours\nuser bob on nopass ~* &* +@all\n")
@@ -91,7 +93,7 @@ def test_the_newest_word_says_where_users_are(up: Up, command_line: CommandLine,
         assert _node(port).acl_users() == ["bob", "default"]
 
 
-def test_config_rewrite_keeps_users_and_a_new_up_has_the_last_word(up: Up, command_line: CommandLine) -> None:
+def test_config_rewrite_persists_users_until_up_replaces_them(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     node = _node(port)
     node.execute_command("ACL", "SETUSER", "ada", "on", ">a b", "~a\"b'\\*", "+acl|whoami", "(+get ~x)")
@@ -113,7 +115,7 @@ def test_config_rewrite_keeps_users_and_a_new_up_has_the_last_word(up: Up, comma
     assert "user" not in kept.read_text()
 
 
-def test_a_busy_node_gets_changed_users_as_soon_as_it_answers(command_line: CommandLine) -> None:
+def test_busy_node_receives_user_changes_once_it_responds(command_line: CommandLine) -> None:
     port = free_port_range(2)
     command_line.succeed(
         *("up", "--detach", "--nodes", "2", "--replicas", "1", "--port", str(port)),
@@ -126,18 +128,20 @@ def test_a_busy_node_gets_changed_users_as_soon_as_it_answers(command_line: Comm
         for _ in range(2):
             said = command_line.run(*change)
             assert (said.returncode, said.stdout) == (0, "")
-            assert f"{port}: no answer" in said.stderr
-            assert "it follows as soon as it answers" in said.stderr
+            assert f"{port}: not responding" in said.stderr
+            assert "will be applied once it responds" in said.stderr
         assert _node(port + 1).acl_users() == ["ada", "default"]
         node.script_kill()
         with pytest.raises(redis.ResponseError, match="killed"):
             script.result()
-    wait_until(lambda: node.acl_users() == ["ada", "default"], "the node has heard of its users")
+    wait_until(lambda: node.acl_users() == ["ada", "default"], "the user update on the busy node")
     again = command_line.run(*change)
-    assert (again.returncode, "up already" in again.stderr) == (0, True)
+    assert (again.returncode, "is already running" in again.stderr) == (0, True)
 
 
-def test_a_file_without_users_says_who_stays(up: Up, command_line: CommandLine, tmp_path: Path) -> None:
+def test_config_file_without_users_warns_that_existing_users_remain(
+    up: Up, command_line: CommandLine, tmp_path: Path
+) -> None:
     port, file = up(nodes=1), tmp_path / "cluster.conf"
     file.write_text("user bob on >b\nuser cy on >c\n")
     assert "until" not in command_line.run("up", "--config", str(file)).stderr

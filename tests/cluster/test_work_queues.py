@@ -26,7 +26,7 @@ def work_on_list(client: Client, worker: str) -> list[str]:
     """Process jobs until `STOP` arrives. Each job stays in the worker's processing list until it is done."""
     in_hand = f"{{jobs}}:in-hand:{worker}"
     taken: list[str] = []
-    for _ in in_time("a queue of jobs"):
+    for _ in in_time("processing the job queue"):
         job = client.blmove("{jobs}:waiting", in_hand, BLOCK_S, "LEFT", "RIGHT")
         if job is None:
             continue
@@ -40,7 +40,7 @@ def work_on_list(client: Client, worker: str) -> list[str]:
     return taken
 
 
-def test_a_queue_over_blocking_lists_does_every_job_once(connect: Connect) -> None:
+def test_blocking_list_queue_processes_every_job_exactly_once(connect: Connect) -> None:
     producers = [connect(place) for place in range(3)]
     workers = [connect(place) for place in range(3, 6)]
     jobs = [[f"{place}-{number:03}" for number in range(60)] for place in range(3)]
@@ -70,7 +70,7 @@ def test_a_queue_over_blocking_lists_does_every_job_once(connect: Connect) -> No
     assert producers[0].exists("{jobs}:waiting", *[f"{{jobs}}:in-hand:{n}" for n in range(3)]) == 0
 
 
-def test_jobs_go_to_workers_in_the_order_they_came_and_none_to_the_dead(connect: Connect) -> None:
+def test_blocked_workers_are_served_in_fifo_order_skipping_disconnected_ones(connect: Connect) -> None:
     client = connect(0)
     owner = client.get_node_from_key("jobs")
 
@@ -85,7 +85,7 @@ def test_jobs_go_to_workers_in_the_order_they_came_and_none_to_the_dead(connect:
         wait_until(lambda count=count: blocked() == count, "blocking")  # type: ignore[misc]
         waiting.append(connection)
     waiting.pop(1).disconnect()
-    wait_until(lambda: blocked() == 3, "noticing that a worker is gone")
+    wait_until(lambda: blocked() == 3, "detection of the disconnected worker")
     assert client.rpush("jobs", "one", "two") == 2
     assert client.rpush("jobs", "three", "four") == 2
     assert [connection.read_response() for connection in waiting] == [
@@ -125,7 +125,7 @@ def finish_task(client: Client, entry: Entry) -> None:
 def work_on_stream(client: Client, worker: str, tasks: int) -> int:
     """Process tasks until the group has finished `tasks` of them. Return how many this worker finished."""
     finished = 0
-    for _ in in_time("a stream of tasks"):
+    for _ in in_time("processing the task stream"):
         if client.hlen(DONE) >= tasks:
             break
         for entry in read_tasks(client, worker):
@@ -134,7 +134,7 @@ def work_on_stream(client: Client, worker: str, tasks: int) -> int:
     return finished
 
 
-def test_a_queue_over_a_stream_loses_nothing_when_a_worker_dies(connect: Connect) -> None:
+def test_stream_queue_loses_no_task_when_a_worker_dies(connect: Connect) -> None:
     boss = connect(0)
     assert boss.xgroup_create(TASKS, CREW, id="$", mkstream=True)
     first = [boss.xadd(TASKS, {"task": f"first-{number}"}) for number in range(5)]
@@ -162,7 +162,7 @@ def test_a_queue_over_a_stream_loses_nothing_when_a_worker_dies(connect: Connect
     assert pending["consumers"] == [{"name": "doomed", "pending": 3}]
 
     start, rescued = "0-0", list[Entry]()
-    for _ in in_time("taking over"):
+    for _ in in_time("claiming the pending tasks"):
         # A small min-idle-time because the test is fast, and a count of 2 to exercise the cursor.
         start, claimed, gone = boss.xautoclaim(TASKS, CREW, "rescuer", 10, start_id=start, count=2)
         rescued.extend((entry[0], entry[1]) for entry in claimed)

@@ -45,7 +45,7 @@ def _assert_refused(command_line: CommandLine, words: list[str], part: str) -> N
         (["node", "--replicaof", "there"], "HOST PORT"),
         (["node", "--replicaof", "there 0"], "HOST PORT"),
         (["import", "http://there"], "redis://"),
-        (["import", "redis://there:1/3", "--to", "there:2"], "databases cannot be chosen"),
+        (["import", "redis://there:1/3", "--to", "there:2"], "must not select a database"),
         (["import", "redis://there:1"], "no cluster"),
         (["status"], "no cluster"),
         (["down"], "no cluster"),
@@ -56,12 +56,12 @@ def _assert_refused(command_line: CommandLine, words: list[str], part: str) -> N
         (["up", "--deatch"], "did you mean --detach?"),
     ],
 )
-def test_wrong_input_is_one_line(command_line: CommandLine, words: list[str], part: str) -> None:
+def test_invalid_input_gives_a_one_line_error(command_line: CommandLine, words: list[str], part: str) -> None:
     _assert_refused(command_line, words, part)
     assert not command_line.path.exists()
 
 
-def test_a_port_in_use_is_named(command_line: CommandLine) -> None:
+def test_port_in_use_is_reported(command_line: CommandLine) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         _assert_refused(
@@ -70,34 +70,34 @@ def test_a_port_in_use_is_named(command_line: CommandLine) -> None:
     assert not command_line.path.exists()
 
 
-def test_a_directory_of_something_else_is_left_alone(command_line: CommandLine) -> None:
+def test_nonempty_foreign_directory_is_rejected_and_untouched(command_line: CommandLine) -> None:
     command_line.path.mkdir()
     (command_line.path / "thesis.txt").touch()
     _assert_refused(command_line, ["up"], "thesis.txt")
     assert [entry.name for entry in command_line.path.iterdir()] == ["thesis.txt"]
 
 
-def test_a_file_in_place_of_the_directory(command_line: CommandLine) -> None:
+def test_file_in_place_of_the_directory_is_rejected(command_line: CommandLine) -> None:
     command_line.path.touch()
     _assert_refused(command_line, ["up"], str(command_line.path))
 
 
-def test_a_path_too_long_for_a_socket(tmp_path: Path) -> None:
+def test_path_too_long_for_a_unix_socket_is_rejected(tmp_path: Path) -> None:
     _assert_refused(CommandLine(tmp_path / ("x" * 100)), ["up"], "too long")
 
 
-def test_a_path_that_is_no_text(tmp_path: Path) -> None:
-    _assert_refused(CommandLine(tmp_path / os.fsdecode(b"d\xe4")), ["up"], "not UTF-8")
+def test_non_utf8_path_is_rejected(tmp_path: Path) -> None:
+    _assert_refused(CommandLine(tmp_path / os.fsdecode(b"d\xe4")), ["up"], "not valid UTF-8")
 
 
 @pytest.mark.parametrize("closing", ["| true", ">&-", ">&- 2>&- <&-"])
-def test_nobody_has_to_read_what_is_printed(closing: str) -> None:
+def test_closed_standard_streams_cause_no_error(closing: str) -> None:
     words = f"{shlex.join(pycluster())} --help {closing}; exit ${{PIPESTATUS[0]}}"
     done = subprocess.run(["bash", "-c", words], capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_what_contradicts_a_running_cluster(up: Up, command_line: CommandLine) -> None:
+def test_input_that_conflicts_with_a_running_cluster_is_rejected(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2)
     _assert_refused(command_line, ["up", "--nodes", "3"], "2 nodes, not 3")
     _assert_refused(command_line, ["up", "--maxmemory", "much"], "--maxmemory")
